@@ -27,6 +27,7 @@ from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.urls import URL_CLUSTER
 from splitbrain.harness.run.crashes.needs import explain_unpromised, list_crash_effects
 from splitbrain.harness.run.default_load import imply_set_options, may_add_removes, settle_load_style
+from splitbrain.harness.run.operator_faults import find_reservations, list_hooks, restrict_mechanisms
 from splitbrain.harness.run.status_sampler import list_invariants
 from splitbrain.harness.run.steps import read_steps
 from splitbrain.harness.store.crashes import SweepSettings, read_crash
@@ -105,9 +106,11 @@ class Setup(NamedTuple):
         known.setdefault("elections", self.has_elections(len(nodes)))
         if plan.has_only_default_faults and not plan.admission.fails_over:
             known["elections"] = False  # each episode would wait in vain for a new primary
+        known |= {"hooks": list_hooks(self.target), "unpromised": find_reservations(plan, self.target)}
         if known.get("mechanisms") is not None:  # a random mix leaves out what the system need not survive
             unsuitable = {find("faults", name).effect: why for name, why in plan.admission.unsuitable.items()}
-            known["unpromised"] = {**unsuitable, **self.target.unpromised()}
+            known["mechanisms"] = restrict_mechanisms(known["mechanisms"], self.target)
+            known["unpromised"] |= {**unsuitable, **self.target.unpromised()}
         known.setdefault("hazards", self.hazards)
         return find("schedules", "driver")(request, ScheduleCluster(nodes, is_copy=bool(plan.compose_files), **known))
 

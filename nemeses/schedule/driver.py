@@ -32,10 +32,10 @@ from splitbrain.nemeses.schedule.client_sides import may_block_clients
 from splitbrain.nemeses.schedule.conditions import required_facts
 from splitbrain.nemeses.schedule.episode_generator import EpisodeGenerator
 from splitbrain.nemeses.schedule.episode_player import EpisodePlayer, Slot
-from splitbrain.nemeses.schedule.episodes import Episode, list_missing_faults, read_episodes
+from splitbrain.nemeses.schedule.episodes import Episode, list_features, list_missing_faults, read_episodes
 from splitbrain.nemeses.schedule.expand import generate_schedule, serialize_faults
 from splitbrain.nemeses.schedule.generator import schedule_generator, thread_name
-from splitbrain.nemeses.schedule.line import Line, ScheduleContext, normalize_fault_name
+from splitbrain.nemeses.schedule.line import Line, ScheduleContext, list_fallbacks, normalize_fault_name
 from splitbrain.nemeses.schedule.node_selectors import simplify_selector
 from splitbrain.nemeses.schedule.opening import min_time_limit
 from splitbrain.nemeses.schedule.point_triggers import PointTriggers
@@ -52,9 +52,11 @@ from splitbrain.nemeses.schedule.schedule_file import (
 )
 from splitbrain.nemeses.schedule.service_faults import generate_service_lines
 from splitbrain.nemeses.schedule.support import find_lacking_effects, find_unsupported_faults
+from splitbrain.nemeses.schedule.total_outages import avoid_total_outages
 from splitbrain.nemeses.schedule.worker import NemesisWorker
 
 DEFAULT_MIX_NAMES = ("default", "all")  # values of --nemesis that mean the default mix
+LEADERLESS_SCHEDULE = SHIPPED_FOLDER / "leaderless.toml"
 
 
 class ScheduleDriver:
@@ -141,8 +143,8 @@ class ScheduleDriver:
     def _note_refused_options(self, tables: Iterable[Mapping[str, Any]]) -> None:
         """Record the faults of these lines or kinds that the gate has refused, and likewise their fallbacks."""
         for table in tables:
-            for key in ("fault", "fallback"):
-                name = normalize_fault_name(table.get(key, ""), self.faults)
+            for option in (table.get("fault", ""), *list_fallbacks(table)):
+                name = normalize_fault_name(option, self.faults)
                 if name in self.clearance.withheld:
                     self._note_left_out([name])
                 elif name in self.clearance.unsupported:
@@ -200,14 +202,19 @@ class ScheduleDriver:
     def _read_file(self, path: Path, cluster: ScheduleCluster) -> tuple[list[Line], list[Episode]]:
         """Return a file's lines and its playable episodes. If it has none of those, the file that it names in `otherwise` replaces it."""
         data, context = load_schedule(path), self._context
-        listed = read_episodes(data, path, context)
+        listed = read_episodes(data, path, context, list_features(cluster, self.faults))
         missing = {episode.path: list_missing_faults(episode, context) for episode in listed}  # files in two folders may share a name
         playable = [episode for episode in listed if not missing[episode.path]]
         if data.get("otherwise") and not (cluster.elections and playable):
             replacement = schedule_path(data["otherwise"], path.parent)
+            if replacement == LEADERLESS_SCHEDULE:
+                lines, episodes = self._read_file(replacement, cluster)
+                return (lines, episodes) if episodes else self._read_file(SHIPPED_FOLDER / "mix.toml", cluster)
             if "episode" in load_schedule(replacement):
                 raise UsageError(f"{path}: otherwise = {data['otherwise']!r} has episodes too", way_out='write otherwise = "mix"')
             return self._read_lines(replacement), []
+        if data.get("episode") and not listed:
+            raise UsageError(f"{path}: this system lacks what each of the episodes `requires`", way_out="use --nemesis default")
         self.left_out_episodes = {episode.name: missing[episode.path] for episode in listed if missing[episode.path]}
         self._note_refused_options(table for episode in listed for table in episode.tables)
         return self._read_lines(path), playable
@@ -242,7 +249,7 @@ class ScheduleDriver:
         lines = [_ensure_selection(line, members) if line.loose and uses_default_mix else line for line in lines]
         if not request.schedule and not request.lines:
             used = dict.fromkeys(line.fault for line in chain(lines, *episode_lines))
-            kinds = [faults[kind] for kind in used if kind not in impossible]
+            kinds = [faults[kind] for kind in used if kind not in impossible and kind not in cluster.hooks]
             lines += generate_service_lines(cluster.services, kinds, *timing)
         return lines
 
@@ -258,6 +265,8 @@ class ScheduleDriver:
         lines = generate_schedule(names, self.faults, interval_s, self.seed, request.failover_s, limit_s, self.nodes, opens_with)
         if (cluster.members or len(self.nodes)) == 1:
             lines = serialize_faults(lines, self.faults, limit_s)
+        else:
+            lines = avoid_total_outages(lines, self.faults, limit_s)
         return [first, *blackout.postpone_lines(lines, delay_s)] if first else lines
 
     @property

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EpisodeStage
 from splitbrain.nemeses.schedule.episode_generator import EPISODE_FACT, Cue
-from splitbrain.nemeses.schedule.episodes import Episode, order_episodes
+from splitbrain.nemeses.schedule.episodes import Episode, iterate_round
 from splitbrain.nemeses.schedule.generator import schedule_generator
 from splitbrain.nemeses.schedule.line import ScheduleContext
 from splitbrain.nemeses.schedule.tempo import FailoverTimer, WriteMeter
@@ -109,7 +109,7 @@ class EpisodePlayer:
         await self._await_opening_writes()
         episodes = [slot.episode for slot in self._slots]
         for number in range(1) if self._is_single_round else count():
-            for position in order_episodes(episodes, Random(f"{self._context.seed} round {number}")):
+            for position in iterate_round(episodes, Random(f"{self._context.seed} round {number}"), self._stage.now):
                 await self._play_episode(position, self.failover_s)
                 if self._is_last_episode:
                     return

@@ -6,11 +6,14 @@ played they are parsed again, with the failover time known by then and with new 
 The keys of an `[[episode]]`:
     schedule   the name of a built-in schedule, or a file, relative to the one that lists it
     group      optional: neighbouring episodes of the same group are played in random order
+    requires   optional: the FEATURES without which the episode makes no sense; it is then omitted, and not reported as left out
+    due        optional: a time from the start of the round at which it is moved to the front, so that a slow system reaches it too
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import math
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import groupby
 from pathlib import Path
 from random import Random
@@ -18,12 +21,15 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.durations import is_time
+from splitbrain.harness.core.durations import is_time, parse_seconds
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.schedule import ScheduleCluster
 from splitbrain.nemeses.schedule.line import Line, ScheduleContext
 from splitbrain.nemeses.schedule.schedule_file import load_schedule, read_lines, schedule_path
 
-EPISODE_KEYS = ("schedule", "group")
+EPISODE_KEYS = ("schedule", "group", "requires", "due")
+FEATURES = ("peers", "single-node", "membership", "maintenance")
+MIN_REPLACEABLE_MEMBERS = 3
 EPISODE_HINT = 'write one [[episode]] for each, with schedule = "isolate-primary"'
 
 
@@ -34,18 +40,41 @@ class Episode(NamedTuple):
     path: Path
     tables: Sequence[Mapping[str, Any]]
     group: str = ""
+    due_s: float = math.inf
 
     def parse_lines(self, context: ScheduleContext) -> list[Line]:
         """Return its lines. They are loose: a run may end before their turn, so it is not held to each of their faults."""
         return [msgspec.structs.replace(line, loose=True) for line in read_lines(self.tables, str(self.path), context)]
 
 
-def read_episodes(data: Mapping[str, Any], path: Path, context: ScheduleContext) -> list[Episode]:
+def list_features(cluster: ScheduleCluster, faults: Collection[str]) -> set[str]:
+    """Return the FEATURES of a system. While its nodes are unknown, it is taken to have several."""
+    members = cluster.members or len(cluster.nodes) or MIN_REPLACEABLE_MEMBERS
+    features = {"peers" if members > 1 else "single-node", *cluster.hooks.intersection(faults)}
+    if members < MIN_REPLACEABLE_MEMBERS:
+        features.discard("membership")
+    return features
+
+
+def read_episodes(data: Mapping[str, Any], path: Path, context: ScheduleContext, features: Collection[str] = FEATURES) -> list[Episode]:
     """Return the episodes that the schedule file `path` lists in its `data`. Raise UsageError if one is invalid."""
     tables = data.get("episode", [])
     if not isinstance(tables, list) or not all(isinstance(table, dict) for table in tables):
         raise UsageError(f"{path}: episode = {tables!r} is not a list of [[episode]] tables", way_out=EPISODE_HINT)
-    return [_read_episode(table, f"{path}, episode {number}", path.parent, context) for number, table in enumerate(tables, 1)]
+    episodes = []
+    for number, table in enumerate(tables, 1):
+        location = f"{path}, episode {number}"
+        if _read_requirements(table, location).issubset(features):
+            episodes.append(_read_episode(table, location, path.parent, context))
+    return episodes
+
+
+def _read_requirements(table: Mapping[str, Any], location: str) -> set[str]:
+    given = table.get("requires", [])
+    required = given if isinstance(given, list) else [given]
+    if unknown := [each for each in required if each not in FEATURES]:
+        raise UsageError(f"{location}: requires: unknown feature {unknown[0]!r}", way_out=f"available: {', '.join(FEATURES)}")
+    return set(required)
 
 
 def _read_episode(table: Mapping[str, Any], location: str, folder: Path, context: ScheduleContext) -> Episode:
@@ -58,6 +87,8 @@ def _read_episode(table: Mapping[str, Any], location: str, folder: Path, context
     if nested := [key for key in ("episode", "mix", "record") if key in data]:
         raise UsageError(f"{location}: {path} has `{nested[0]}`, but an episode has only lines", way_out="run that file with --schedule")
     episode = Episode(path.stem, path, data["line"], str(table.get("group", "")))
+    if "due" in table:
+        episode = episode._replace(due_s=parse_seconds(table["due"], context.failover_s, f"{location}: due"))
     for number, (raw, line) in enumerate(zip(episode.tables, episode.parse_lines(context), strict=True), 1):
         _check_line(raw, line, f"{path}, [[line]] {number}", context)
     return episode
@@ -91,3 +122,14 @@ def order_episodes(episodes: Sequence[Episode], rng: Random) -> list[int]:
             rng.shuffle(positions)
         order += positions
     return order
+
+
+def iterate_round(episodes: Sequence[Episode], rng: Random, now: Callable[[], int]) -> Iterator[int]:
+    """Yield the positions of one round, each when its turn has come. An overdue episode goes first. `now` returns nanoseconds."""
+    waiting, began_ns = order_episodes(episodes, rng), now()
+    while waiting:
+        most_urgent = min(waiting, key=lambda position: episodes[position].due_s)
+        is_overdue = episodes[most_urgent].due_s <= (now() - began_ns) / 1e9
+        chosen = most_urgent if is_overdue else waiting[0]
+        waiting.remove(chosen)
+        yield chosen

@@ -154,17 +154,22 @@ def read_line(
     `line_index` is its position among `line_count` lines. It may refer to other lines by the names in `line_indexes` (name -> index).
     """
     line = _parse_line(raw, location, line_index, line_indexes, line_count, context)
-    if "fallback" not in raw:
+    if not (fallbacks := list_fallbacks(raw)):
         return line
-    if raw["fallback"] == NO_FALLBACK:
+    if fallbacks[0] == NO_FALLBACK:
         substitute = line.leave_out()
     else:
         # The parameters belong to the first fault, so the fallback gets its defaults.
-        common = {key: value for key, value in raw.items() if key in COMMON_KEYS} | {"fault": raw["fallback"]}
-        substitute = _parse_line(common, f"{location}: fallback", line_index, line_indexes, line_count, context)
+        common = {key: value for key, value in raw.items() if key in COMMON_KEYS} | {"fault": fallbacks[0], "fallback": fallbacks[1:]}
+        substitute = read_line(common, f"{location}: fallback", line_index, line_indexes, line_count, context)
     if substitute.fault in context.reserved:
         substitute = line.leave_out()
     return substitute if line.fault in context.impossible else line
+
+
+def list_fallbacks(raw: Mapping[str, Any]) -> list[str]:
+    """Return a line's fallbacks, in order of preference."""
+    return [str(name) for name in _as_list(raw.get("fallback", []))]
 
 
 def normalize_fault_name(requested: str, faults: Mapping[str, Fault]) -> str:

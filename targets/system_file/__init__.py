@@ -39,7 +39,7 @@ from splitbrain.harness.core.protocols.target import Access, Site, Target, get_f
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.system_file.client import CasFileClient, FileClient
-from splitbrain.targets.system_file.commands import FOREIGN_EXIT_CODES, Command
+from splitbrain.targets.system_file.commands import Command
 from splitbrain.targets.system_file.file import DOCS_PAGE, SystemFile, read_system_file
 from splitbrain.targets.system_file.housekeeping import Housekeeper
 from splitbrain.targets.system_file.preflight import check_nodes, is_member

@@ -235,9 +235,19 @@ def test_seeds_change_the_order_within_a_group_only(tmp_path):
     assert {first for first, _ in orders} == {"isolate-primary"} and len(orders) > 1
 
 
-def test_a_system_without_elections_gets_the_mix():
-    made = default(elections=False)
-    assert not made.episodes and made.lines == make_driver(schedule="mix", failover_s=1.0, time_limit_s=30.0, nodes=NODES).lines
+def test_a_system_without_elections_begins_with_a_blackout_and_gets_many_faults(tmp_path):
+    faults, _, _ = play(tmp_path, default(elections=False, time_limit_s=20.0), ModelSystem(0.2))
+    assert faults[0][1:] == ("power", "sudden-blackout") and sum(f != "heal" for _, f, _ in faults) >= 15
+
+
+def test_if_no_episode_can_be_played_the_default_is_the_mix():
+    made = default(allowed=["clock"])
+    assert not made.episodes and made.asked == ["clock"]
+
+
+def test_a_slow_system_reaches_the_restarts_early(tmp_path):
+    _, events, _ = play(tmp_path, default(failover_s=8.0, time_limit_s=110.0), ModelSystem(8.0))
+    assert "repeated-restarts" in [event["name"] for event in events[:5]]
 
 
 def test_an_unsupported_fault_gives_way_to_its_fallback():
@@ -284,6 +294,9 @@ def test_an_episode_may_be_a_file_beside_the_schedule(tmp_path):
         ("episode = 3", "is not a list of"),
         ("[[episode]]", "does not name a schedule"),
         ('[[episode]]\nschedule = "nothing"', "neither a file nor a built-in schedule"),
+        (ISOLATE + "requires = [{}]", "unknown feature"),
+        (ISOLATE + 'requires = "single-node"', "lacks what each"),
+        (ISOLATE + 'due = "soon"', "due"),
         (ISOLATE + "weight = 3", "unknown key 'weight'"),
         ('[[episode]]\nschedule = "default"', "an episode has only lines"),
         ('[[episode]]\nschedule = "schedule.toml"', "an episode has only lines"),

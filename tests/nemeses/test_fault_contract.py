@@ -23,7 +23,14 @@ from testkit.nemeses.link_talk import EchoServer
 
 NODES = ["n1", "n2", "n3"]
 # The faults that may be skipped here, each with a word from its reason. All others must be injected if their mechanism works.
-SKIP_REASONS = {"dns": "name", "upgrade": "no target", "membership": "no target", "clients": "clients", "command": "no cluster"}
+SKIP_REASONS = {
+    "dns": "name",
+    "upgrade": "no target",
+    "membership": "no target",
+    "maintenance": "no target",
+    "clients": "clients",
+    "command": "no cluster",
+}
 SKIP_REASONS["io_error"] = "traced"  # test_points_clusters.py injects it
 SKIP_REASONS["delete"] = "Kubernetes"
 PARAM_OVERRIDES = {"chunks": {"chunk_kib": 1}, "command": {"run": "true"}}  # defaults otherwise; the node's files are small

@@ -194,7 +194,7 @@ def probe_possible_faults(project: ProjectReport, copy: Copy | None = None) -> N
     possible = [row.fault for row in build_support_rows(probed) if row.cells["docker"][0]]
     if copy is not None:
         lacking = frozenset() if copy.disks.get("works") else EFFECTS_NEEDING_VOLUME
-        needing_schedule = {"command", "version", "membership"}
+        needing_schedule = {"command", "version", "membership", "maintenance"}
         project.possible = [name for name in possible if find("faults", name).effect not in lacking | needing_schedule]
         return
     # The probe's node has a disk of its own, so it shows nothing about the user's disks.
@@ -383,7 +383,7 @@ def list_schedule_faults(schedule: str) -> list[str]:
 
 def can_name_in_nemesis(kind: str) -> bool:
     """Return whether `--nemesis` with this fault can work on a borrowed system. A command needs a schedule, which has its text."""
-    return find("faults", kind).effect not in EFFECTS_NEEDING_OWN_NODES | {"command"}
+    return find("faults", kind).effect not in EFFECTS_NEEDING_OWN_NODES | {"command", "maintenance"}
 
 
 def select_only_system(project: ProjectReport, commands: Sequence[str]) -> SystemReport:

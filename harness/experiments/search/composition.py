@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.protocols.target import Target, node_names
+from splitbrain.harness.core.registry import is_registered
 from splitbrain.harness.experiments.search.credit import Step, TraitScores
 from splitbrain.harness.experiments.search.mutation import GeneratedSchedule
 from splitbrain.harness.run.setup import Setup, set_up
@@ -88,19 +89,25 @@ def discover_moves(plan: Plan) -> Moves:
 def _sample_faults(setup: Setup, nodes: Sequence[str], has_episodes: bool) -> list[dict[str, Any]]:
     """Return many random faults of the plan, as lines without times."""
     plan, unpromised = setup.plan, setup.target.unpromised()
-    # Without elections, the default is the mix.
-    known = {"elections": False} if has_episodes else {}
 
-    def sample(nemesis: Sequence[str], size: int) -> list[dict[str, Any]]:
+    known = {"elections": False} if has_episodes else {}  # so that no opening fault is sampled
+
+    def sample(nemesis: Sequence[str], size: int, schedule: str = plan.schedule) -> list[dict[str, Any]]:
         time_limit = size * max(plan.interval, 3 * setup.failover_s, 2.0)
-        long_plan = msgspec.structs.replace(plan, nemesis=list(nemesis), time_limit=time_limit)
+        long_plan = msgspec.structs.replace(plan, nemesis=list(nemesis), time_limit=time_limit, schedule=schedule)
         driver = setup._replace(plan=long_plan).schedule(nodes, **known)
         return [line for line in driver.strikes() if driver.faults[line["fault"]].effect not in unpromised]
 
-    lines = sample(plan.nemesis, SAMPLE_SIZE)
+    if has_episodes and not plan.schedule:  # their lines depend on each other, so the mix stands in for them
+        named = [name for name in plan.nemesis if name not in DEFAULT_NAMES]
+        lines = sample((), SAMPLE_SIZE, "mix") + sample(named, SAMPLE_SIZE)
+    else:
+        lines = sample(plan.nemesis, SAMPLE_SIZE)
     # An attached system gets only the faults that `run` would choose for it, and nodes without sockets have faults of their own.
     if DEFAULT_NAMES.isdisjoint(plan.nemesis) or plan.is_borrowed or setup.target.network is not None:
         return lines
+    if setup.target.maintenance() and is_registered("faults", "maintenance"):
+        lines += sample(["maintenance"], EXTRA_SAMPLE_SIZE)
     return lines + sample(EXTRA_FAULTS + (EXTRA_LINK_FAULTS if len(nodes) > 1 else ()), EXTRA_SAMPLE_SIZE)
 
 

@@ -9,6 +9,7 @@ from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.experiments.search.chains import CHAIN
 from splitbrain.harness.experiments.search.composition import DEFAULT_NAMES, Moves
+from splitbrain.harness.experiments.search.episodes import MEMBERSHIP_EPISODE
 from splitbrain.harness.experiments.search.loop import SearchLoop
 
 UNSEARCHABLE_FAULTS = frozenset({"command"})  # it needs a line in a schedule
@@ -58,6 +59,8 @@ def _describe_untried(loop: SearchLoop, moves: Moves) -> Iterator[str]:
             yield f"faults not yet tried in a run with a verdict: {', '.join(faults)}"
     if not DEFAULT_NAMES.isdisjoint(loop.search.plan.nemesis):
         injected = {line["fault"] for run in loop.corpus.runs for line in run.lines}
+        if MEMBERSHIP_EPISODE in playable:
+            injected.add("membership")
         others = sorted(set(list_registered("faults")) - moves.faults - injected - UNSEARCHABLE_FAULTS)
         # Some of them would destroy an attached system's data, so nothing invites the user to add them there.
         label = "faults that were left out" if loop.search.plan.is_borrowed else "tried only if named, as in --nemesis default,FAULT"

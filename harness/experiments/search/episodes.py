@@ -21,6 +21,7 @@ from splitbrain.harness.experiments.search.mutation import GeneratedSchedule, fo
 EPISODE = "episode"  # in place of a step's fault
 MIN_EPISODES = 8  # in a schedule; the run repeats them if there is time
 REPEAT_WEIGHT = 0.3  # the factor for each time that an episode is in the schedule already
+MEMBERSHIP_EPISODE = "replace-members"
 NO_BACKGROUND = "no other faults"
 # Pairs are ranges of failover times. Lines without `every` last for the whole run.
 BACKGROUNDS: Mapping[str, Mapping[str, Any]] = {
@@ -46,6 +47,8 @@ def choose_background(faults: Collection[str], scores: TraitScores, rng: Random)
 
 def compose_episodes(episodes: Sequence[str], background: str, failover_s: float, scores: TraitScores, rng: Random) -> GeneratedSchedule:
     """Compose a schedule of these episodes and a background."""
+    if "every" in BACKGROUNDS.get(background, ()):  # a correct member may give up if a recurring fault interrupts its very first start
+        episodes = [name for name in episodes if name != MEMBERSHIP_EPISODE] or episodes
     chosen = [name for name in episodes if not scores.tries[name]]
     rng.shuffle(chosen)  # parallel runs then begin with different ones
     uses = Counter(chosen)
@@ -84,10 +87,15 @@ def _list_traits(episode: str, previous: str, background: str) -> list[str]:
     return [episode, f"{episode} {_name_trait(background)}", *([f"{episode} after {previous}"] if previous else [])]
 
 
-def _make_background_line(background: str, failover_s: float) -> dict[str, Any]:
-    line = {
+def scale_ranges(line: Mapping[str, Any], failover_s: float) -> dict[str, Any]:
+    """Return a line whose pairs of failover times are ranges in the syntax of schedules."""
+    return {
         key: "..".join(format_ms(factor * failover_s) for factor in value) if isinstance(value, tuple) else value
-        for key, value in BACKGROUNDS[background].items()
+        for key, value in line.items()
     }
+
+
+def _make_background_line(background: str, failover_s: float) -> dict[str, Any]:
+    line = scale_ranges(BACKGROUNDS[background], failover_s)
     start = {"from": format_ms(failover_s)} if "every" in line else {"at": 0}
-    return {**line, **start, "fallback": "none"}
+    return {**line, **start, "fallback": ["kill", "none"] if line["fault"] == "power" else "none"}

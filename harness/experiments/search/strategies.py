@@ -2,7 +2,8 @@
 
 A *strategy* is a way to make a schedule. On a system with elections, most runs play episodes (`episodes.py`) or chains (`chains.py`), which
 follow the primary. Composed and mutated schedules have fixed times (`composition.py`, `mutation.py`), so there they only add the faults
-that no episode has. On other systems they are the whole search.
+that no episode has. Streams (`streams.py`) get a turn too, and those of chains if no election was seen. For named faults, composed and
+mutated schedules are the whole search.
 """
 
 from __future__ import annotations
@@ -22,13 +23,15 @@ from splitbrain.harness.experiments.search.credit import Step
 from splitbrain.harness.experiments.search.election_lines import ElectionLine, merge_election_lines
 from splitbrain.harness.experiments.search.episodes import NO_BACKGROUND, choose_background, compose_episodes
 from splitbrain.harness.experiments.search.mutation import GeneratedSchedule, mutate_schedule
+from splitbrain.harness.experiments.search.streams import compose_streams
 from splitbrain.harness.run.setup import check_points_supported, set_up
 from splitbrain.harness.store.plan import Plan
 
 EPISODES, CHAINS, COMPOSED, MUTATED, DRAWN = "episodes", "chains", "composed", "mutated", "drawn"
+STREAMS = "streams"
 # The turns on a system with episodes. A few minutes hold only about eight runs, too few to learn which strategy is best.
 AS_DEFAULT = "as default"  # a turn with the default's own order, whose first episodes find the most
-TURNS = (AS_DEFAULT, EPISODES, CHAINS, AS_DEFAULT, CHAINS, EPISODES, CHAINS, EPISODES, COMPOSED, EPISODES, CHAINS, MUTATED)
+TURNS = (AS_DEFAULT, EPISODES, CHAINS, AS_DEFAULT, CHAINS, EPISODES, CHAINS, EPISODES, COMPOSED, EPISODES, CHAINS, MUTATED, STREAMS)
 RANDOM_SHARE = 0.1  # so that the search still reaches whatever random faults reach
 MIN_STRATEGY_SHARE = 0.2  # of the other schedules, mutating and composing each get at least this share
 RUNS_BEFORE_MUTATION = 5  # finished runs before any schedule is mutated
@@ -121,6 +124,10 @@ class ScheduleChooser:
         if turn == CHAINS and not self.no_points and (learned := self.election_lines):
             generated, steps = compose_chains(learned, moves.failover_s, self.plan.time_limit, scores, rng)
             return NextSchedule(generated, steps=steps, strategy=CHAINS)
+        if turn == STREAMS or (turn == CHAINS and not self.election_lines):
+            streams = compose_streams(moves.faults, moves.failover_s, rng)
+            if streams.lines:
+                return NextSchedule(streams, strategy=STREAMS)
         if turn == MUTATED and not self._has_untried_moves() and (mutated := self._mutate(rng)) is not None:
             return mutated
         if turn in (COMPOSED, MUTATED) and moves.moves:
@@ -172,4 +179,8 @@ class ScheduleChooser:
             # In a copy, each service is a role, and some are no part of the system. So faults move only among the servers.
             roles = dict.fromkeys(parent.serving, "node")
         generated = mutate_schedule(parent.lines, donor_schedules, roles, self.plan.time_limit, rng)
+        if "membership" not in self.plan.nemesis:  # only its episode keeps other faults away from a member's first start
+            generated = generated._replace(lines=[line for line in generated.lines if line["fault"] != "membership"])
+        if not generated.lines:
+            return None
         return NextSchedule(generated, parent.number, strategy=MUTATED)
