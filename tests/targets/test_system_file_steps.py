@@ -264,3 +264,14 @@ async def test_a_setup_with_an_undeclared_success_is_undone(store, tmp_path):
 async def test_setup_runs_on_one_node_or_on_all(store, tmp_path, on, nodes):
     await load_target(tmp_path, setup=f"{{ http = 'GET /role', on = '{on}' }}").set_up(store.site)
     assert [each.node for each in store.requests if each.path == "/role"] == nodes
+
+
+async def test_a_maintenance_action_succeeds_only_with_a_successful_answer(store, tmp_path):
+    target = load_target(tmp_path, maintenance="{ snapshot = 'POST /snapshot' }")
+    access = target.access(store.site.nodes[0], store.site, 10)
+    store.override = lambda request: (200, "", {})
+    await target.maintenance()["snapshot"](access)
+    store.override = lambda request: (404, "", {})
+    with pytest.raises(Definite):
+        await target.maintenance()["snapshot"](access)
+    assert [request.path for request in store.requests] == ["/snapshot"] * 2
