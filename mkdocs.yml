@@ -206,6 +206,7 @@ nav:
       - evidence/benchmarks.md
       - evidence/search.md
       - evidence/copies.md
+      - evidence/waits.md
       - evidence/patterns.md
       - evidence/pacelc.md
   - Development:

@@ -14,6 +14,7 @@ import power_pages
 import reported_page
 import scope_pages
 import series_pages
+import waits
 from evidence_blocks import (
     Row,
     add_up,
@@ -295,7 +296,7 @@ def format_evidence() -> dict[str, list[str]]:
         power_pages.format_power_unsafe,
         power_pages.format_power, power_pages.format_power_misses, power_pages.format_controls, power_pages.format_hunt_untuned,
         reported_page.format_reported, scope_pages.format_recording_scopes, scope_pages.format_accepted,
-        scope_pages.format_complete_runs,
+        scope_pages.format_complete_runs, waits.format_waits,
     )  # fmt: skip
     return {make.__name__.removeprefix("format_"): list(wrap_paragraphs(make())) for make in makers}
 

@@ -59,9 +59,9 @@ def run_schedule(folder, target_class, schedule, time_limit=0.3):
     return asyncio.run(run_faults(folder, target_class, time_limit=time_limit, schedule=str(folder / "drill.toml")))
 
 
-async def run_faults(folder, target_class, **settings):
-    """Return the faults and the events of a run whose plan has these settings."""
-    events, options = EventLog(folder / "events.jsonl"), {"ready_timeout": 10, "T": 0.1, "store": LaggingDatabase(0)}
+async def run_faults(folder, target_class, failover_s=None, **settings):
+    """Return the faults and the events of a run whose plan has these settings. Without `failover_s`, it hardly settles."""
+    events, options = EventLog(folder / "events.jsonl"), {"ready_timeout": 10, "T": failover_s or 0.1, "store": LaggingDatabase(0)}
     plan = Plan("plain", workload="set", rate=50.0, healthy=0.1, **settings)
     target, cluster = target_class(options), with_defaults(SimpleNamespace(nodes=NODES, plane=PartitioningBackend()), ClusterDefaults)
     workload = SetWorkload(WorkloadContext([node.name for node in NODES], 3, "", {}, "", 1))
@@ -72,6 +72,7 @@ async def run_faults(folder, target_class, **settings):
     setup = Setup(plan, target, SetWorkload, {}, type(cluster), workload.context.nodes)
     view = SimpleNamespace(on_op=lambda op: None, say=print)
     driver = LoadDriver(setup, Running(target, cluster, access), workload, events, view, folder, asyncio.Event())
-    driver.settle_s = 0.1 + 3 * target.steps_down_s
+    if failover_s is None:
+        driver.settle_s = 0.1 + 3 * target.steps_down_s
     await driver.run(lambda: await_recovery(target, cluster, access, events))
     return fault_intervals(read_history(folder / "history.jsonl")), events.seen

@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.generators import any_of, clients, limit, repeat, stagger
 from splitbrain.harness.core.generators.simulate import simulate
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
@@ -40,6 +41,15 @@ def nemesis_invocations(made, load=None, facts=(), end_s=60.0):
     ops = simulate(whole, complete_op, clients=2, nemeses=made.threads(), facts=facts)
     shown = [op for op in ops if op.type == INVOKE and isinstance(op.process, str)]
     return [(round(op.time / S, 3), op.f, int(op.process.partition(":")[2]) + 1) for op in shown]
+
+
+def test_evidence_ends_one_wait_at_a_time_and_starts_no_line(tmp_path):
+    line = '[[line]]\nwhen = "primary-changed"\nafter = "{}"\nfault = "pause"\n'
+    made = driver(tmp_path, line.format("20s or recovered") + line.format("10s or recovered") + line.format("9s or served"))
+    facts = [(1, "recovered", None), (2, "primary-changed", None), (3, "recovered", None), (5, "recovered", None)]
+    assert nemesis_invocations(made, facts=facts) == [(3, "pause", 2), (5, "pause", 1), (11, "pause", 3)]
+    with pytest.raises(UsageError, match="'soon' cannot end a wait"):
+        driver(tmp_path, line.format("1s or soon"))
 
 
 def test_line_starts_each_time_its_condition_occurs(tmp_path):
