@@ -5,7 +5,7 @@ a process is the identity under which the history records them. One loop does al
 timeouts, and then asks the generator for an operation at the current time:
 
 - none left: wait for the operations in flight, then return
-- pending: wait for a completion, for at most 1 ms
+- pending: wait for a completion, for at most 1 ms, or 20 ms if every client is busy
 - an operation in the future: wait, discard the successor generator, and ask the old one again
 - an operation that is due: dispatch it
 
@@ -41,6 +41,7 @@ from splitbrain.harness.store.journal import Journal, NotJson
 SECOND = 1_000_000_000
 NEMESIS_TIMEOUT_S = 60.0
 PENDING_WAIT_NS = 1_000_000
+BUSY_WAIT_NS = 20_000_000
 CLOSE_LIMIT_S = 2.0
 MAX_BURST = 64  # dispatches in a row before yielding to the event loop
 
@@ -191,7 +192,7 @@ class Interpreter:
             elif op is PENDING:
                 generator, due_ns = (successor if successor is not None else generator), 0
                 # The generator cannot choose yet. It may be waiting for the clock rather than for a completion, so poll.
-                await self._wait(min(PENDING_WAIT_NS, self._next_deadline(end_ns, now)))
+                await self._wait(min(self._choose_poll_interval(), self._next_deadline(end_ns, now)))
             elif op.time > now:
                 # Discard the successor: generators are pure, and a completion in the meantime may change the next operation.
                 due_ns = op.time
@@ -207,6 +208,11 @@ class Interpreter:
                 if dispatched_in_a_row >= MAX_BURST:
                     dispatched_in_a_row = 0
                     await asyncio.sleep(0)
+
+    def _choose_poll_interval(self) -> int:
+        """Return the ns until a pending generator is asked again. Busy clients wake the loop themselves, and faults announce their time."""
+        has_free_client = any(isinstance(thread, int) for thread in self.ctx.free)
+        return PENDING_WAIT_NS if has_free_client or not self.ctx.clients else BUSY_WAIT_NS
 
     def _next_deadline(self, end_ns: int, now: int) -> int:
         """Return the nanoseconds until the next operation times out or the run ends."""
