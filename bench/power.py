@@ -19,13 +19,17 @@ from __future__ import annotations
 
 import argparse
 import json
+import math
 import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
+from admission import Admission, TimeIsUp, measure_load
 from evidence_blocks import Row
 from power_pages import METHODS, UNSAFE, format_bug_table, format_share_table, format_unsafe_table
 from untuned import (
@@ -40,6 +44,7 @@ from untuned import (
     classify_verdict,
     describe_cost,
     describe_error,
+    parse_count,
     select_names,
 )
 from validation import TOP
@@ -64,7 +69,7 @@ UNSAFE_CASES = {
     "sloppy-quorums": "quorum_store --nodes 5 -o mode=lww -o read_repair=blocking -o n=3 -o hints=true -o sloppy=true --nemesis default",
 }
 SEARCH_S = 300
-JOBS = 4
+JOBS = 7  # at most; a run mostly waits, and the load average decides
 
 
 def copy_servers(scratch: str) -> Path:
@@ -111,15 +116,39 @@ def has_failed_assertion(figures: Row) -> bool:
     return any(ASSERTION_FAILED.encode() in log.read_bytes() for log in Path(figures["run"]).rglob("*.log"))
 
 
+class PowerSeries(Series):
+    """A series whose cases start when the machine has room."""
+
+    def __init__(self, options: argparse.Namespace) -> None:
+        super().__init__("power", options)
+        self._admission = Admission(options.max_load, options.start_for)
+
+    def stop(self) -> None:
+        """Also release the cases that wait for their turn."""
+        self._admission.stop()
+        super().stop()
+
+    def run_when_admitted(self, title: str, seed: int, measure: Callable[[Path], Row]) -> None:
+        """Run a case that has no row yet, unless the time for starting cases ends first."""
+
+        def wait_and_measure(folder: Path) -> Row:
+            with self._admission.admit(), measure_load() as load:
+                figures = measure(folder)
+            return {**figures, **load}
+
+        with suppress(TimeIsUp):
+            self.run_case(title, seed, wait_and_measure)
+
+
 class Benchmark:
     """Tries methods on bugs, with a copy of the servers in the folder `top`."""
 
-    def __init__(self, series: Series, top: Path) -> None:
+    def __init__(self, series: PowerSeries, top: Path) -> None:
         self.series, self.top, self.servers = series, top, describe_servers()
 
     def try_bug(self, method: str, bug: Bug, seed: int) -> None:
         """Try one method on one bug, unless that has been done."""
-        self.series.run_case(f"{method}, {name_bug(bug)}", seed, partial(self._measure, method, bug, seed))
+        self.series.run_when_admitted(f"{method}, {name_bug(bug)}", seed, partial(self._measure, method, bug, seed))
 
     def try_unsafe(self, name: str, seed: int) -> None:
         """Make one run on a system with unsafe settings, unless that has been done."""
@@ -128,7 +157,7 @@ class Benchmark:
             line = UNSAFE_CASES[name]
             return {"method": UNSAFE, "bug": name, "line": line, **self.series.measure_run(line.split(), seed, folder)}
 
-        self.series.run_case(f"{UNSAFE}, {name}", seed, measure)
+        self.series.run_when_admitted(f"{UNSAFE}, {name}", seed, measure)
 
     def _measure(self, method: str, bug: Bug, seed: int, folder: Path) -> Row:
         arguments = [str(self.top / bug.target.resolve().relative_to(TOP)), "-o", f"bug={bug.name}"]
@@ -158,13 +187,15 @@ def main() -> int:
     parser = build_parser(__doc__, "power", seeds=1, jobs=JOBS)
     parser.add_argument("--methods", default="default,periodic", metavar="A,B", help="the methods to try (default: %(default)s)")
     parser.add_argument("--set-aside", action="store_true", help="also try the bugs that were set aside")
+    parser.add_argument("--max-load", type=parse_count, default=4, metavar="N", help="add cases below this load average (default: 4)")
+    parser.add_argument("--start-for", type=parse_count, default=math.inf, metavar="SECONDS", help="start no case after this time")
     options = parser.parse_intermixed_args()
     methods, bugs = select_names(options.methods.split(","), [*METHODS, UNSAFE]), select_bugs(options)
     seeded_methods = [method for method in methods if method != UNSAFE]
     unsafe_cases = [name for name in options.names or UNSAFE_CASES if name in UNSAFE_CASES] if UNSAFE in methods else []
     if not unsafe_cases and not (seeded_methods and bugs):
         parser.error(f"these methods have none of these cases; --methods {UNSAFE} has {', '.join(UNSAFE_CASES)}, and the others the bugs")
-    series = Series("power", options)
+    series = PowerSeries(options)
     with tempfile.TemporaryDirectory(prefix="splitbrain-servers-") as scratch:
         benchmark = Benchmark(series, copy_servers(scratch))
         # Seed by seed, so that an interrupted measurement has covered all bugs equally.
@@ -175,6 +206,9 @@ def main() -> int:
         print("", *format_bug_table(seeded), "", *format_share_table(seeded), "", sep="\n")
     if unsafe := [row for row in series.rows if row["method"] == UNSAFE]:
         print("", *format_unsafe_table(unsafe), "", sep="\n")
+    if unstarted := len(tries) * len(series.seeds) - len(series.rows):
+        print(f"{unstarted} cases were not started; the same command continues with them")
+        return 1
     return series.validation.finish()
 
 

@@ -5,6 +5,7 @@ import tomllib
 import pytest
 
 from splitbrain.checkers.set_full import SetFull
+from splitbrain.checkers.set_full.keyed import find_sound_sets
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.protocols.workload import WorkloadContext
@@ -14,6 +15,7 @@ from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan, format_plan, plan_from_mapping
 from splitbrain.workloads.set import SetWorkload
 from testkit.checkers.compare_set_full import compare
+from testkit.checkers.tables import with_table
 from testkit.twins.planted import MS, FailingOver, Store, run_planted
 from testkit.twins.play import check_history
 
@@ -55,6 +57,11 @@ class ForgettingOnOneNode(Forgetting):
     lacking = ("n3",)
 
 
+class IgnoringRemoves(Store):
+    def remove(self, name, element, ext=None):
+        pass
+
+
 class Resurrecting(Store):
     def remove(self, name, element, ext=None):
         if element != 0:
@@ -84,6 +91,15 @@ def test_lost_adds_are_counted_as_without_removes(store, counts):
 @pytest.mark.parametrize("seed", range(3))
 def test_the_one_add_that_a_failover_loses_is_never_removed(seed):
     assert count_at_end(make_workload(seed), FailingOver(seed, 0.5, loses=True), 7) == (1, 0)
+
+
+@pytest.mark.parametrize(("store", "valid"), [(Store, True), (IgnoringRemoves, False)])
+def test_the_arrays_leave_sets_with_removes_to_the_rules(store, valid):
+    history, phases = run_planted(make_workload(removes=0.1), store(), 7)
+    context = CheckContext("linearizable", list(NODES), phases, is_run=True)
+    verdict = SetFull().check(with_table(history), context)
+    assert verdict.valid is valid and verdict == SetFull().check(history, context)
+    assert find_sound_sets(with_table(history), context).totals["elements"]
 
 
 def plays_removes(plan):
