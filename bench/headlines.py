@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from power_pages import format_percentage, read_current_power_rows, read_untuned_rows
 from program_list import FURTHER_PROGRAMS, PROGRAMS
+from real_pages import describe_real_bugs
 from series_pages import (
     OWN_SYSTEMS,
     RECORDED,
@@ -49,7 +50,7 @@ class Headline(NamedTuple):
 def format_headlines() -> Iterator[str]:
     """Yield the lines of the README's list."""
     describers = (_describe_track_record, _describe_recordings, _describe_crash_findings, _describe_checkers, _describe_speed)
-    for headline in (*_describe_power(), *(describe() for describe in describers)):
+    for headline in (*_describe_real_bugs(), *_describe_power(), *(describe() for describe in describers)):
         yield f"- **[{headline.title}](docs/evidence/{headline.page}).**"
         yield from _wrap(headline.result, "  ")
         for caveat in headline.caveats:
@@ -58,6 +59,12 @@ def format_headlines() -> Iterator[str]:
 
 def _wrap(text: str, prefix: str) -> list[str]:
     return textwrap.wrap(text, LINE_WIDTH, initial_indent=prefix, subsequent_indent=" " * len(prefix), break_on_hyphens=False)
+
+
+def _describe_real_bugs() -> Iterator[Headline]:
+    """Yield what the default finds in real systems, unless that has not been measured."""
+    if described := describe_real_bugs():
+        yield Headline("Real bugs found by the default", "power.md#real-versions", *described)
 
 
 def _describe_power() -> Iterator[Headline]:

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterator
 
 import power_pages
+import real_pages
 import reported_page
 import scope_pages
 import series_pages
@@ -294,6 +295,7 @@ def format_evidence() -> dict[str, list[str]]:
         series_pages.format_effects, series_pages.format_scenarios, series_pages.format_programs, series_pages.format_program_findings,
         series_pages.format_searches, series_pages.format_comparison, series_pages.format_shrunk, series_pages.format_recordings,
         power_pages.format_power_unsafe,
+        real_pages.format_real_bugs, real_pages.format_real_findings, real_pages.format_real_controls, real_pages.format_real_hunt,
         power_pages.format_power, power_pages.format_power_misses, power_pages.format_controls, power_pages.format_hunt_untuned,
         reported_page.format_reported, scope_pages.format_recording_scopes, scope_pages.format_accepted,
         scope_pages.format_complete_runs, waits.format_waits,

@@ -1,0 +1,155 @@
+"""Summarizes `./dev bench real` for docs/evidence/power.md and the README. Only an investigated run counts as having found a bug."""
+
+from __future__ import annotations
+
+import statistics
+import tomllib
+from collections.abc import Iterator, Sequence
+
+import evidence_blocks
+from evidence_blocks import Row, format_names, format_range, format_source, format_table, read_rows
+from real_cases import BEFORE, BUGS, CASES, CONTROLS, HUNT, VERSIONS
+from untuned import ERROR, FOUND, OTHER, UNKNOWN, VALID
+
+BUG, FALSE_ALARM = "bug", "false alarm"
+INVALID = (FOUND, OTHER)
+VERDICTS = {FOUND: "INVALID", OTHER: "INVALID", VALID: "VALID", UNKNOWN: "UNKNOWN", ERROR: "no verdict"}
+NO_ROWS = "No runs are stored."
+SHORT_RUN_S = 60  # about the whole of a run at BEFORE
+
+
+def read_real_findings() -> dict[str, Row]:
+    """Return the investigated findings by name."""
+    path = evidence_blocks.FIGURES / "real_findings.toml"
+    return tomllib.loads(path.read_text()) if path.is_file() else {}
+
+
+def read_part(part: str, is_before: bool = False) -> list[Row]:
+    """Return the newest row of each case and seed. Each gets `findings`: name -> label of those that explain it."""
+    rows = (row for row in read_rows("real") if row["part"] == part and (row["commit"] == BEFORE) == is_before)
+    newest = {(row["name"], row["seed"]): row for row in rows}
+    findings = read_real_findings()
+    for row in newest.values():
+        explaining = {name: finding["label"] for name, finding in findings.items() if row["case"] in finding["runs"]}
+        row["findings"] = explaining if row["outcome"] in INVALID else {}
+    return [newest[key] for key in sorted(newest)]
+
+
+def _name_bugs(rows: Sequence[Row]) -> set[str]:
+    return {name for row in rows for name, label in row["findings"].items() if label == BUG}
+
+
+def _select_hits(rows: Sequence[Row]) -> list[Row]:
+    return [row for row in rows if BUG in row["findings"].values()]
+
+
+def _count_early(hits: Sequence[Row]) -> int:
+    return sum(row["first_s"] is not None and row["first_s"] <= SHORT_RUN_S for row in hits)
+
+
+def _format_median_wall(rows: Sequence[Row]) -> str:
+    return f"{statistics.median(row['wall_s'] for row in rows):.0f} s"
+
+
+def _describe_run(row: Row) -> str:
+    verdict = VERDICTS[row["outcome"]]
+    if row["outcome"] not in INVALID:
+        return verdict
+    when = "" if row.get("first_s") is None else f" at {row['first_s']:.0f} s"
+    return f"{verdict}{when} ({format_names(row['findings']) if row['findings'] else 'not investigated'})"
+
+
+def _describe_runs(name: str, rows: Sequence[Row]) -> str:
+    return "; ".join(_describe_run(row) for row in rows if row["name"] == name) or "not run"
+
+
+def _format_load(rows: Sequence[Row]) -> str:
+    return format_range((row["mean_load"] for row in rows), digits=1)
+
+
+def _summarize_side(title: str, rows: Sequence[Row]) -> tuple[object, ...]:
+    hits = _select_hits(rows)
+    episodes = statistics.median(len(row.get("episodes", ())) for row in rows)
+    found = (len(_name_bugs(rows)), f"{len(hits)} of {len(rows)}", _count_early(hits))
+    return title, *found, f"{episodes:g}", _format_median_wall(rows), _format_load(rows)
+
+
+def format_real_bugs() -> Iterator[str]:
+    """Yield the totals of both defaults, and each run's verdict on every listed version."""
+    before, after = read_part(BUGS, is_before=True), read_part(BUGS)
+    sides = {f"30 s (`{BEFORE}`)": before, "today's": after}
+    columns = f"default | distinct bugs | runs with a bug | within {SHORT_RUN_S} s | median episodes | median wall time | load average"
+    yield from format_table(columns, (_summarize_side(title, rows) for title, rows in sides.items() if rows))
+    lines = (
+        (f"`{name}`", f"[{version['bug']}]({version['source']})", _describe_runs(name, before), _describe_runs(name, after))
+        for name, version in VERSIONS.items()
+    )
+    yield from ("", *format_table("version | listed bug | default of 30 s | today's default", lines))
+    for command, rows in ((f"./dev bench real --commit {BEFORE}", before), ("./dev bench real", after)):
+        if rows:
+            yield from format_source(command, "real", rows)
+
+
+def format_real_findings() -> Iterator[str]:
+    """Return the table of what the investigations found."""
+    lines = ((f"`{name}`", finding["label"], finding["evidence"]) for name, finding in read_real_findings().items())
+    return format_table("finding | label | evidence", lines)
+
+
+def _summarize_controls(rows: Sequence[Row]) -> str:
+    invalid = [row for row in rows if row["outcome"] in INVALID]
+    undecided = sum(row["outcome"] in (UNKNOWN, ERROR) for row in rows)
+    text = f"Of {len(rows)} runs on fixed versions and other controls, {len(invalid)} were INVALID and {undecided} undecided."
+    if invalid:
+        false = sum(FALSE_ALARM in row["findings"].values() for row in invalid)
+        unexplained = sum(not row["findings"] for row in invalid)
+        text += f" False alarms: {false}; not investigated: {unexplained}."
+    return text
+
+
+def format_real_controls() -> Iterator[str]:
+    """Yield the verdicts on fixed versions and on servers without a known bug."""
+    rows = read_part(CONTROLS)
+    if not rows:
+        yield NO_ROWS
+        return
+    yield from format_table("control | verdicts", ((f"`{name}`", _describe_runs(name, rows)) for name in CASES[CONTROLS]))
+    yield from ("", f"{_summarize_controls(rows)} The load average was {_format_load(rows)}.")
+    yield from format_source("./dev bench real --parts controls", "real", rows)
+
+
+def format_real_hunt() -> Iterator[str]:
+    """Yield what the searches on the newest versions found."""
+    rows = read_part(HUNT)
+    if not rows:
+        yield NO_ROWS
+        return
+    lines = (
+        (f"`{row['line']}`", round(row.get("searched_s", 0) / 60), row.get("runs", 0), row.get("undecided", 0), _describe_run(row))
+        for row in rows
+    )
+    yield from format_table("search | minutes | runs | undecided | result", lines)
+    yield from ("", f"The load average was {_format_load(rows)}.")
+    yield from format_source("./dev bench real --parts hunt", "real", rows)
+
+
+def describe_real_bugs() -> tuple[str, list[str]] | None:
+    """Return the README's result and its caveats, or None until today's default has run on every version."""
+    before, after = read_part(BUGS, is_before=True), read_part(BUGS)
+    if VERSIONS.keys() - {row["name"] for row in after}:
+        return None
+    hits = _select_hits(after)
+    result = (
+        f"On {len(VERSIONS)} versions of real systems with a known bug, the default found {len(_name_bugs(after))} distinct bugs, in "
+        f"{len(hits)} of {len(after)} runs. The versions were listed in advance, and the bugs are model-labelled."
+    )
+    missed = VERSIONS.keys() - {row["name"] for row in hits}
+    caveats = [
+        f"It found no bug in {len(missed)} of the versions. A bug found need not be the listed one.",
+        f"The median run took {_format_median_wall(after)}; {_count_early(hits)} runs showed their violation within {SHORT_RUN_S} s.",
+    ]
+    if before:
+        caveats[-1] += f" An earlier default, with runs of {_format_median_wall(before)}, found {len(_name_bugs(before))} bugs."
+    if controls := read_part(CONTROLS):
+        caveats.append(_summarize_controls(controls))
+    return result, caveats
