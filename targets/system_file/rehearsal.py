@@ -23,7 +23,7 @@ from splitbrain.targets.system_file.housekeeping import Housekeeper
 from splitbrain.targets.system_file.replies import OK
 from splitbrain.targets.system_file.runner import Runner, UndeclaredReply, name_node
 from splitbrain.targets.system_file.steps import Step
-from splitbrain.targets.system_file.web import READ_REDIRECTS
+from splitbrain.targets.system_file.web import READ_REDIRECTS, REPEATING_REDIRECTS
 
 T = TypeVar("T")
 RETRY_PAUSE_S = 0.25
@@ -102,7 +102,9 @@ class Rehearsal:
         if not isinstance(error, UndeclaredReply):
             return self._file.make_error(f"{subject} got {error}", "check `port` and `tls`, and that the cluster is healthy")
         if error.reply.code in READ_REDIRECTS:
-            hint = f'this redirect cannot be followed to a node; add on = "primary" to the step, or fail = {error.reply.code} to a write'
+            hint = 'this redirect cannot be followed to a node; correct the path, or add on = "primary" to the step'
+            if error.reply.code in REPEATING_REDIRECTS:  # any other may follow a write that took effect
+                hint += f", or fail = {error.reply.code} to a write"
         elif error.reply.code in NOT_FOUND_EXIT_CODES:
             hint = "install that program in the image, or correct the step"
         elif error.reply.code in (401, 403):

@@ -275,3 +275,23 @@ async def test_a_maintenance_action_succeeds_only_with_a_successful_answer(store
     with pytest.raises(Definite):
         await target.maintenance()["snapshot"](access)
     assert [request.path for request in store.requests] == ["/snapshot"] * 2
+
+
+async def test_the_clean_up_removes_more_keys_than_it_can_at_once(store, tmp_path):
+    target = load_target(tmp_path, cleanup=CLEANUP)
+    await target.set_up(store.site)
+    for number in range(20):
+        await connect(target, store).write(f"{RUN}-k{number}", 1)
+    assert await target.tidy(store.site, f"{RUN}-") == 20
+    assert not store.data
+
+
+@pytest.mark.parametrize(("code", "proves_failure"), [(302, False), (303, False), (307, True)])
+async def test_a_redirect_is_suggested_as_a_failure_only_if_nothing_was_done(store, tmp_path, code, proves_failure):
+    store.override = lambda request: request.method == "PUT" and (code, "", {})
+    target = load_target(tmp_path)
+    target.accept_run("register", False)
+    await target.preflight(store.site)
+    with pytest.raises(UsageError, match="redirect") as refusal:
+        await target.set_up(store.site)
+    assert (f"fail = {code}" in str(refusal.value)) is proves_failure
