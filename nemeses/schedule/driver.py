@@ -409,7 +409,22 @@ class ScheduleDriver:
             and not line.is_left_out
             and not (self.is_shipped and line.fault in tried and self._is_late(line))
         ]
-        return [*never_tried, *self._list_skipped_lines(ops)] if self._is_written else never_tried
+        if not self._is_written:
+            return never_tried
+        skipped = self._list_skipped_lines(ops)
+        begun = injected - {entry["line"] - 1 for entry in skipped}
+        return [*never_tried, *skipped, *self._list_blocked_repeats(begun)]
+
+    def _list_blocked_repeats(self, begun: Iterable[int]) -> list[dict[str, Any]]:
+        """Return the entries of `idle` for repeating lines whose fault never ends. They name no fault, since that was tried."""
+        blocked = []
+        for index in sorted(begun):
+            line = self.lines[index]
+            never_ends = line.lasts is None and not line.until and not self.faults[line.fault].instant
+            if never_ends and len(line.at) > 1 and not line.loose:
+                says = f"{_name_line(index, line)} could not repeat: without `for`, its fault lasts until the end"
+                blocked.append({"line": index + 1, "fault": "", "says": says})
+        return blocked
 
     def _list_skipped_lines(self, ops: Sequence[Op]) -> list[dict[str, Any]]:
         """Return the entries of `idle` for the lines without a crash point that were skipped whenever their turn came."""

@@ -7,6 +7,7 @@ import pytest
 
 from splitbrain.harness.core.aliases import list_node_aliases
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
@@ -81,3 +82,9 @@ async def test_a_replica_is_neither_the_primary_nor_a_sentinel():
     assert {tuple(await resolve_selector("one-replica", view)) for _ in range(30)} == {("n1",), ("n3",)}
     with pytest.raises(NoNodesSelected):
         await resolve_selector("one-replica", make_view(["n2"]))
+
+
+@pytest.mark.parametrize(("keys", "remarks"), [('fault = "kill"', 1), ('fault = "kill"\nfor = 1', 0), ('fault = "restart"', 0)])
+def test_a_line_that_cannot_repeat_is_reported(tmp_path, keys, remarks):
+    injected = Op(index=0, time=0, type="ok", process="nemesis", f="kill", value={"line": 0})
+    assert len(driver(tmp_path, f"[[line]]\nevery = 5\n{keys}").idle([injected])) == remarks
