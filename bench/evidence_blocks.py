@@ -17,6 +17,11 @@ MAX_LISTED_COMMITS = 4  # more are shown as a range
 Row = dict[str, Any]
 
 
+def read_judged_rows(name: str) -> list[Row]:
+    """Return the runs of applications that have a verdict, except those of the commit that judged by the names of tables."""
+    return [row for row in read_rows(name) if "verdict" in row and row["commit"] != "92de515c"]
+
+
 def read_rows(name: str) -> list[Row]:
     """Return the rows of bench/figures/NAME.jsonl, oldest first, or none if the file does not exist."""
     path = FIGURES / f"{name}.jsonl"

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from evidence_blocks import Row, add_up, format_names, format_table, read_rows
+from evidence_blocks import Row, add_up, format_names, format_table, read_judged_rows
 
 
 def format_reported() -> Iterator[str]:
     """Yield a line for each commit, options and naming. A later run of the same cases replaces an earlier one."""
     groups: dict[tuple[str, str, str], dict[tuple[str, ...], Row]] = {}
-    for row in (row for row in read_rows("reported") if "verdict" in row):
+    for row in read_judged_rows("reported"):
         groups.setdefault((row["commit"], row["options"], row["naming"]), {})[row["variant"], *row["cases"]] = row
     lines = []
     for (commit, options, naming), newest in groups.items():

@@ -6,7 +6,7 @@ import csv
 from collections import Counter
 from collections.abc import Iterator
 
-from evidence_blocks import Row, format_names, format_source, format_table, read_newest_rows, read_rows
+from evidence_blocks import Row, format_names, format_source, format_table, read_judged_rows, read_newest_rows, read_rows
 from prove_recordings import CASES, judge_finding
 from series_pages import count_judgements
 from validation import FIGURES
@@ -16,7 +16,7 @@ SAME_SCRIPTS = ("use.py", "use_oscar.py")  # they send the same requests
 COLUMNS = "application | recording | trials | their time | known defects found | findings | harmless | false | cause is right"
 
 
-def _read_scoped_runs() -> dict[str, Row]:
+def read_scoped_runs() -> dict[str, Row]:
     """Return each application's newest run of the scope."""
     rows = (row for row in read_rows("recordings") if row.get("scope") == SCOPE)
     return dict(sorted({row["case"].partition(",")[0]: row for row in rows}.items()))
@@ -44,7 +44,7 @@ def _count_right_causes(name: str, row: Row) -> tuple[int, int]:
 def format_recording_scopes() -> Iterator[str]:
     """Yield a table line for each application, the totals, and the known defects that were missed."""
     lines, missed, totals = [], [], Counter[str]()
-    runs = _read_scoped_runs()
+    runs = read_scoped_runs()
     for name, row in runs.items():
         known, found = _list_known_defects(name), _list_defects(name, row)
         judgements, (right, named) = count_judgements(name, row), _count_right_causes(name, row)
@@ -67,7 +67,7 @@ def format_recording_scopes() -> Iterator[str]:
 
 def format_complete_runs() -> Iterator[str]:
     """Yield a table line for the newest run without a scope or time limit of each application and commit."""
-    rows = {(row["case"].partition(",")[0], row["commit"]): row for row in read_rows("complete_runs") if "verdict" in row}
+    rows = {(row["case"].partition(",")[0], row["commit"]): row for row in read_judged_rows("complete_runs")}
     lines = []
     for (name, commit), row in rows.items():
         faults = "{cases_tried} of {cases}".format_map(row["coverage"])

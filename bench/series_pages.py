@@ -188,38 +188,24 @@ def read_recordings() -> dict[tuple[str, str], list[Row]]:
 
 
 def format_recordings() -> Iterator[str]:
-    """Yield a table line for each recorded script, the shares of tested writes and of wrong findings, and the fixed shops' verdicts."""
-    unscoped = {key: [row for row in own if not row.get("scope")] for key, own in read_recordings().items()}
-    runs, lines = {key: own for key, own in unscoped.items() if own and not RECORDED[key[0]].planted}, []
-    for (name, script), (*_, row) in runs.items():
-        defects, judgements, link = list_recorded_defects(name, script), count_judgements(name, row), f"../../bench/applications/{name}"
-        title = f"[{name}]({link})" + f", `{script}`" * (script != "use.py")
-        tested = f"{_count_tested(row)} of {row['writes']}"
-        faults = f"{row['coverage']['cases_tried']} of {row['coverage']['cases']:,}" + "+" * bool(row["unplanned"])
-        found = f"[{len(defects)}]({link}/findings.toml) ({sum(bool(each['report']) for each in defects.values())})" if defects else "0"
-        lines.append((title, tested, faults, judgements.total(), judgements["harmless"], judgements["false"], found))
-    yield from format_table("application | writes tested | faults tried | findings | harmless | false | defects (reported earlier)", lines)
-    names = {name for name, _ in runs}
-    sentences = [f"In all, {sum(len(list_recorded_defects(name)) for name in names)} defects in {len(names)} applications."]
-    for title, position in (("runs in the table", -1), ("untuned runs, one for each script,", 0)):
-        chosen = [(name, own[position]) for (name, _), own in runs.items()]
-        counts = sum((count_judgements(*each) for each in chosen), Counter[str]())
-        tested = sum(_count_tested(row) for _, row in chosen) / sum(row["writes"] for _, row in chosen)
-        tried = sum(row["coverage"]["cases_tried"] for _, row in chosen) / sum(row["coverage"]["cases"] for _, row in chosen)
-        sentences.append(
-            f"The {title} began to test {100 * tested:.0f} % of the writes, but tried only {100 * tried:.0f} % of the planned faults. "
-            f"They had {counts.total()} findings: {counts['false']} false, "
-            f"{counts['harmless']} harmless ({100 * counts['harmless'] / counts.total():.0f} %) and "
-            f"{counts['unconfirmed'] + counts['unjudged']} not confirmed."
-        )
+    """Yield the defects of each application, the share of harmless findings without tuning, and the fixed shops' verdicts."""
+    runs = {(name, script): own for (name, script), own in read_recordings().items() if not RECORDED[name].planted}
+    defects = {name: list_recorded_defects(name) for name, _ in runs}
+    lines = (
+        (f"[{name}](../../bench/applications/{name}/findings.toml)", len(found), sum(bool(each["report"]) for each in found.values()))
+        for name, found in defects.items()
+    )
+    yield from format_table("application | defects | reported earlier", lines)
+    first_runs = [(name, own[0]) for (name, _), own in runs.items() if not own[0].get("scope")]
+    untuned = sum((count_judgements(name, row) for name, row in first_runs), Counter[str]())
+    sentences = [
+        f"In all, {sum(map(len, defects.values()))} defects in {len(defects)} applications.",
+        f"In each script's first run, before any tuning to it, {untuned['harmless']} of {untuned.total()} findings were harmless.",
+    ]
     for name, own in ((name, own) for (name, _), own in read_recordings().items() if RECORDED[name].planted == "none"):
         sentences.append(f"`{name}` was valid in {sum(row['verdict'] == 'valid' for row in own)} of {len(own)} runs.")
     yield from ("", " ".join(sentences))
-    yield from format_source("./dev prove recordings", "recordings", (row for own in runs.values() for row in (own[0], own[-1])))
-
-
-def _count_tested(row: Row) -> int:
-    return row["writes"] - sum(count for _, count, _ in row["untested"])
+    yield from format_source("./dev prove recordings", "recordings", (row for own in runs.values() for row in own))
 
 
 def count_judgements(name: str, row: Row) -> Counter[str]:
