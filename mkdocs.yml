@@ -158,6 +158,7 @@ nav:
       - extending/format.md
       - extending/panel.md
   - Reference:
+      - reference/glossary.md
       - reference/commands.md
       - reference/targets.md
       - reference/workloads.md
