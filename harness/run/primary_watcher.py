@@ -37,7 +37,7 @@ class PrimaryWatcher:
         self._running, self._events, self._active = running, events, active
         self.claims = PrimaryClaims(events, active, [shard.nodes for shard in list_shards(running.target)])
         self._groups = LeaderGroups(seed)
-        self._has_announced_group = False
+        self.has_groups = False  # if so, `claims` knows only the group that the run follows
         self.has_hook = can_name_primary(running.target)
         self.on_change: Callable[[], None] = lambda: None
         self.problem = ""  # why the latest poll may have missed a primary
@@ -93,8 +93,8 @@ class PrimaryWatcher:
 
     def _record_groups(self, answer: Leaders) -> None:
         """Record which group the run follows, and the failovers of the others."""
-        if answer and self._groups.followed is not None and not self._has_announced_group:
-            self._has_announced_group = True
+        if answer and self._groups.followed is not None and not self.has_groups:
+            self.has_groups = True
             self.claims.follow_one_group()
             self._events.emit(GROUPS_EVENT, {"followed": self._groups.followed, "count": len(answer)})
         if leaders := self._groups.find_other_failovers(answer):

@@ -28,7 +28,7 @@ from splitbrain.nemeses.schedule.line import Line, ScheduleContext
 from splitbrain.nemeses.schedule.schedule_file import load_schedule, read_lines, schedule_path
 
 EPISODE_KEYS = ("schedule", "group", "requires", "due")
-FEATURES = ("peers", "single-node", "membership", "maintenance")
+FEATURES = ("peers", "single-node", "membership", "maintenance", "controllers")
 MIN_REPLACEABLE_MEMBERS = 3
 EPISODE_HINT = 'write one [[episode]] for each, with schedule = "isolate-primary"'
 
@@ -53,6 +53,8 @@ def list_features(cluster: ScheduleCluster, faults: Collection[str]) -> set[str]
     features = {"peers" if members > 1 else "single-node", *cluster.hooks.intersection(faults)}
     if members < MIN_REPLACEABLE_MEMBERS:
         features.discard("membership")
+    if cluster.has_controllers:
+        features.add("controllers")
     return features
 
 

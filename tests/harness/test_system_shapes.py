@@ -21,6 +21,7 @@ from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.optional import with_defaults
+from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.readiness import await_ready
 from splitbrain.harness.history.history import History
@@ -29,6 +30,7 @@ from splitbrain.harness.run.active_faults import ActiveFaults
 from splitbrain.harness.run.leader_routes import FollowerRefusals
 from splitbrain.harness.run.primary_watcher import PrimaryWatcher
 from splitbrain.harness.store.events import EventLog, read_events
+from splitbrain.nemeses.schedule.driver import ScheduleDriver
 from splitbrain.nemeses.schedule.node_selectors import resolve_selector
 from splitbrain.targets.program.client import parse_answer
 from tests.harness.lagging_database import NODES, Client, LaggingDatabase, PlainTarget, run_set_workload
@@ -111,6 +113,14 @@ async def test_an_episode_takes_no_controller_for_a_follower():
     assert await resolve_selector("all-controllers", view) == ["n3"]
 
 
+@pytest.mark.parametrize("has_controllers", [False, True])
+def test_controllers_get_episodes_of_their_own(has_controllers):
+    driver = ScheduleDriver(
+        ScheduleRequest(1.0, 60, 5, 1, ["default"]), ScheduleCluster(NAMES, elections=True, has_controllers=has_controllers)
+    )
+    assert any(line.target == "all-controllers" for line in driver.lines) == has_controllers and not driver.left_out_episodes
+
+
 def make_leader_only(error, leaders=("n1",)):
     def refuse(node):
         if node not in leaders:
@@ -139,7 +149,9 @@ def make_leader_only(error, leaders=("n1",)):
 @pytest.mark.parametrize("error", [NotLeader, Definite])
 @pytest.mark.parametrize("lost", [(), range(100)])
 def test_the_leaders_final_read_decides_and_writers_move_there(tmp_path, error, lost):
-    verdict, wait, _, _ = run_set_workload(tmp_path, make_leader_only(error), LaggingDatabase(0, lost), consistency="linearizable", time_limit=0.5)
+    verdict, wait, _, _ = run_set_workload(
+        tmp_path, make_leader_only(error), LaggingDatabase(0, lost), consistency="linearizable", time_limit=0.5
+    )
     history = read_history(tmp_path / "history.jsonl")
     context = CheckContext(nodes=NAMES, phases=extract_phases(read_events(tmp_path / "events.jsonl")))
     assert verdict.valid is (not lost) and wait is None and not nodes_without_final("read", 1, history, context)

@@ -55,6 +55,7 @@ class ScheduleCluster(NamedTuple):
     hazards     what faults could destroy there
     unpromised  effect -> why the system need not survive it; such faults are injected only if they are named
     is_copy     it is a disposable copy of a Compose project; random faults then begin with a blackout
+    has_controllers  some of the target's nodes hold no data
     hooks       those of "membership" and "maintenance" that the target declares
     """
 
@@ -68,6 +69,7 @@ class ScheduleCluster(NamedTuple):
     unpromised: Mapping[str, str] = {}
     is_copy: bool = False
     hooks: frozenset[str] = frozenset()
+    has_controllers: bool = False
 
 
 class EpisodeStage(NamedTuple):
