@@ -31,7 +31,7 @@ from typing import Any, ClassVar, Protocol, TypeVar
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
-from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Target
+from splitbrain.harness.core.protocols.target import Access, Leaders, Node, Recipe, Service, Site, Target
 from splitbrain.harness.core.role_poll import extend_role_timeout, note_role_answer, record_role_answers
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -128,7 +128,7 @@ class Database(Target):
         except REQUEST_ERRORS as error:
             return str(error) or type(error).__name__
 
-    async def primaries(self, site: Site) -> Sequence[str]:
+    async def primaries(self, site: Site) -> Leaders:
         return [node.name for node in await self.find_primaries(site, self.opt)]
 
     async def tidy(self, site: Site, prefix: str) -> int:

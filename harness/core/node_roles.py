@@ -48,6 +48,12 @@ def list_controllers(target: Target, cluster: Cluster) -> list[str]:
     return [node.name for node in nodes if not _holds_data(target, node, nodes)]
 
 
+def expects_controllers(target: Target, names: Sequence[str]) -> bool:
+    """Return whether some of the nodes that a run is going to create will hold no data."""
+    nodes = [Node(name, index, target.role(index)) for index, name in enumerate(names)]
+    return not all(_holds_data(target, node, nodes) for node in nodes)
+
+
 def _holds_data(target: Target, node: Node, nodes: Sequence[Node]) -> bool:
     declared = target.holds_data(node)
     if declared is not None:

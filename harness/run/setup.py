@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.hazards import Hazards, assume_worst
+from splitbrain.harness.core.node_roles import expects_controllers
 from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.primary_support import explain_no_primary
 from splitbrain.harness.core.protocols.capabilities import CasRegister, Directed, client_of, missing, own_name
@@ -111,6 +112,8 @@ class Setup(NamedTuple):
             unsuitable = {find("faults", name).effect: why for name, why in plan.admission.unsuitable.items()}
             known["mechanisms"] = restrict_mechanisms(known["mechanisms"], self.target)
             known["unpromised"] |= {**unsuitable, **self.target.unpromised()}
+        if not plan.attach:  # a search chooses its episodes before any node exists
+            known.setdefault("has_controllers", expects_controllers(self.target, nodes))
         known.setdefault("hazards", self.hazards)
         return find("schedules", "driver")(request, ScheduleCluster(nodes, is_copy=bool(plan.compose_files), **known))
 
