@@ -207,6 +207,7 @@ nav:
       - evidence/benchmarks.md
       - evidence/search.md
       - evidence/copies.md
+      - evidence/causes.md
       - evidence/waits.md
       - evidence/patterns.md
       - evidence/pacelc.md

@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator, Mapping
 
 from splitbrain.checkers.transactions.txns import format_value, to_hashable
-from splitbrain.harness.check.losses import Gap, ReadResult, find_gaps, group_into_losses
+from splitbrain.harness.check.loss_windows import find_losses
+from splitbrain.harness.check.losses import Gap, ReadResult, find_gaps
 from splitbrain.harness.check.missing_write import describe_missing_write
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.op import OK
@@ -48,7 +49,7 @@ def count_lost_appends(history: History, context: CheckContext) -> list[AtEnd]:
             required_by_key[key] = required
             if lost_elements := summary.add(required, by_node, [*answering_nodes, *context.nodes]):
                 lost[key] = {element: appended[key][element] for element in lost_elements}
-    summary.lost = group_into_losses(_find_loss_intervals(calls, lost), history) if lost else []
+    summary.lost = find_losses(_find_loss_intervals(calls, lost), history, context) if lost else []
     if summary.on_no_node or summary.on_some_nodes:
         summary.example = _describe_worst_append(required_by_key, final_reads, history)
     return [summary] if summary.acknowledged else []

@@ -33,7 +33,8 @@ from splitbrain.checkers.set_full.shards import doubt_unread_shard, list_shard_k
 from splitbrain.checkers.set_full.sweep import Sweep
 from splitbrain.checkers.set_full.unread import UnreadKeys, UnreadSets, has_series_of_sets
 from splitbrain.harness.check.final_state import ON_SOME_NODES
-from splitbrain.harness.check.losses import Gap, group_into_losses
+from splitbrain.harness.check.loss_windows import find_losses
+from splitbrain.harness.check.losses import Gap
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.util.formatting import format_count
@@ -144,7 +145,7 @@ class SetFull:
         if undecided and verdict.valid is not False:
             verdict.valid = "unknown"
             verdict.set_reasons(undecided)
-        at_end.lost = group_into_losses(loss_gaps, history)
+        at_end.lost = find_losses(loss_gaps, history, context)
         verdict.at_end = [at_end] if at_end.acknowledged else []
         if self.mode in ("set-full", "keys") and verdict.valid is not False and promises_linearizability(context.expected):
             _check_pairs(verdict, sets)

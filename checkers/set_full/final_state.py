@@ -34,7 +34,9 @@ def count_at_end(
     reads_begin = min(read.call for read in final) if final else max(read.call for read in set_ops.reads)
     required = {element for element in acked if sweep.known[element] < reads_begin}
     if final:
-        gone = at_end.add(required, {read.node or "": read.elements for read in final}, nodes)
+        # A node that still has a removed element is behind the others, not ahead of them.
+        shown = {read.node or "": frozenset(read.elements).difference(set_ops.removes) for read in final}
+        gone = at_end.add(required, shown, nodes)
     else:
         gone = frozenset(lost & required)
         at_end.acknowledged += len(required)

@@ -11,7 +11,8 @@ import numpy as np
 from splitbrain.checkers.act_arrays import count, reduce_by_group
 from splitbrain.checkers.linearizable.operations import INFINITY, show
 from splitbrain.checkers.staleness.measure import LEAST, Measurements
-from splitbrain.harness.check.losses import ReadResult, find_gaps, group_into_losses
+from splitbrain.harness.check.loss_windows import find_losses
+from splitbrain.harness.check.losses import ReadResult, find_gaps
 from splitbrain.harness.check.missing_write import describe_missing_write
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.verdict import AtEnd
@@ -54,7 +55,8 @@ def check_latest_writes(reads: Measurements, history: History, context: CheckCon
         key = int(reads.key[read])
         results[key].append(ReadResult(int(reads.call[read]), int(reads.ret[read]), () if reads.is_behind[read] else (key,)))
     spans = {int(ops.key[at]): (int(ops.call[at]), int(ops.ret[at])) for at in np.flatnonzero(np.isin(ops.ret, latest[lost_keys]))}
-    at_end.lost = group_into_losses((gap for key in results for gap in find_gaps({key: spans[key]}, results[key])), history)
+    kept = sorted(int(latest[key]) for key in behind if key not in results)
+    at_end.lost = find_losses((gap for key in results for gap in find_gaps({key: spans[key]}, results[key])), history, context, kept)
     return [at_end] if at_end.acknowledged else []
 
 

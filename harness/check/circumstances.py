@@ -9,7 +9,6 @@ A *position* is the index of an op in the history. A *loss* is a group of acknow
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from math import inf
@@ -19,8 +18,10 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from splitbrain.harness.check.causes import RunFaults, read_run_faults
-from splitbrain.harness.check.episodes import Play, get_episode, select_plays
-from splitbrain.harness.check.final_state import ON_NO_NODE
+from splitbrain.harness.check.episodes import Play, get_episode
+from splitbrain.harness.check.final_state import ON_NO_NODE, ON_SOME_NODES
+from splitbrain.harness.check.first_misses import FirstMisses
+from splitbrain.harness.check.fixes import AVAILABILITY_TYPES
 from splitbrain.harness.check.inside import get_period, locate_period
 from splitbrain.harness.check.intervals import (
     FaultInterval,
@@ -31,8 +32,9 @@ from splitbrain.harness.check.intervals import (
     select_active,
 )
 from splitbrain.harness.check.log_evidence import quote_line, select_relevant_lines
-from splitbrain.harness.check.loss_occasions import find_stretches
+from splitbrain.harness.check.loss_windows import STRICT_MODELS
 from splitbrain.harness.check.mechanisms import Evidence, is_last_before_total_crash
+from splitbrain.harness.check.windows import Suspect, list_suspects, select_candidates
 from splitbrain.harness.check.write_fates import Write, find_fates, take_sample
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Episode, Example, Happened, Loss, Occasion, Shrank, Wrote
@@ -40,12 +42,9 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.store.logs import LogLine, ServiceLines
 from splitbrain.harness.store.results import Results
 
-MAX_SHOWN = 4  # faults, and log lines, named for one moment
-MAX_MERGED_SHRINKS = 3  # up to this many times at which nodes lost entries are treated as one span
+MAX_SHOWN = 4  # log lines quoted for one moment
 MIN_LOSSES_FOR_ONSET, ONSET_WINDOW_NS = 20, 1_000_000_000  # for saying that losses began with a fault
 AFTERMATH_NS = 2_000_000_000  # a fault that ended this long before a lost write was sent may still have prepared the loss
-MAX_OCCASIONS = 20  # of one loss
-SURVIVAL_S = 2.0  # writes that a read shows this long after the last of them were not doomed from the start
 
 
 class RunRecord(NamedTuple):
@@ -59,6 +58,8 @@ class RunRecord(NamedTuple):
     events: Sequence[Mapping[str, Any]]
     lines: Callable[[int, int], Iterable[LogLine]]
     held: Mapping[str, Sequence[tuple[float, int]]]
+    suspects: Sequence[Suspect]
+    misses: FirstMisses
 
 
 class Span(NamedTuple):
@@ -80,15 +81,18 @@ def annotate_causes(
     """Fill in `faults`, `all_down` and `wrote` of anomalies, the circumstances of losses, and the results' `example`."""
     faults = read_run_faults(history, events, nodes)
     lines = ServiceLines(logs, events).between if logs is not None else lambda begin, end: ()
-    run = RunRecord(faults, events, lines, results.convergence.get("held") or {})
-    # Losses come first, because the span of a lost-write anomaly is derived from its loss's shrinks.
+    misses = FirstMisses(history, results.expected in STRICT_MODELS)
+    run = RunRecord(faults, events, lines, results.convergence.get("held") or {}, list_suspects(faults, events), misses)
     for loss in (loss for at_end in results.at_end for loss in at_end.lost):
         first, last = loss.ops[:2]  # its first and last acknowledgement
         loss.shrank = _find_shrinks(loss, results.convergence)
-        loss.happened = _summarize_between(*_locate_loss(loss, history), (), run, loss.by)
+        candidates = _list_candidates_of_loss(loss, run)
+        loss.happened = _summarize_between(loss.ops[2], loss.ops[3], candidates, loss.by, run)
         loss.during = _list_faults_throughout(first, last, loss, run)
         loss.since = _list_faults_at_onset(first, loss, run)
-        loss.occasions = _list_occasions(loss, run) if _is_cause_open(loss, run) else []
+        if len(candidates) > 1:
+            later = sum(fault.first > last for fault in candidates[1:])
+            loss.occasions = [Occasion(loss.count, loss.acknowledged_s, loss.happened, later)]
         if preceding := _find_preceding_faults(first, last, loss, run):
             loss.after = [_format_fault(fault, run) for fault in preceding]
             _quote_losing_node(loss, preceding[0].start, history.ops[last].time, run)
@@ -98,51 +102,53 @@ def annotate_causes(
     for anomaly in results.anomalies:
         if _is_dated(anomaly, history):
             involved_nodes = _get_involved_nodes(anomaly, history)
-            span = _find_span(anomaly, history, results, faults)
-            # List the faults over all of the anomaly's ops, but quote log lines only for the narrower span in which it arose.
-            extent = (min(anomaly.ops), _find_proving_op(anomaly, history)) if anomaly.ops else (span.first, span.wrong.index)
-            ranked = faults.around(*extent, involved_nodes)
-            anomaly.faults = [fault.text() for fault in (*ranked.matter, *ranked.others)]
-            anomaly.all_down = ranked.all_down
-            active_faults = faults.around(span.first, span.wrong.index, involved_nodes).matter
-            anomaly.wrote = _select_log_lines(history.ops[span.first].time, span.wrong.time, involved_nodes, active_faults, run)
+            span = _find_span(anomaly, history, results, run)
+            # List the faults since the anomaly's first op, but quote log lines only for the narrower span in which it arose.
+            whole = span._replace(first=min([span.first, *anomaly.ops]))
+            anomaly.faults = [fault.text() for fault in _list_candidates(anomaly, whole, results, run)]
+            anomaly.all_down = faults.around(whole.first, span.wrong.index).all_down
+            candidates = _list_candidates(anomaly, span, results, run)
+            anomaly.wrote = _select_log_lines(history.ops[span.first].time, span.wrong.time, involved_nodes, candidates, run)
 
 
-def _is_cause_open(loss: Loss, run: RunRecord) -> bool:
-    """Return whether too many faults could have caused a loss, and its acknowledgements say more than the time when it disappeared."""
-    if loss.seen and loss.between_s[0] > loss.acknowledged_s[1] + SURVIVAL_S:
-        return False
-    if run.faults.plays:  # they restart nodes so often that a drop in a node's entries means little
-        return True
-    return not loss.shrank and len(loss.happened.faults) + loss.happened.others > MAX_SHOWN
+def _list_candidates_of_loss(loss: Loss, run: RunRecord) -> list[FaultInterval]:
+    if loss.candidates is None:  # its checker has only grouped the items
+        begin_s = loss.between_s[0] if loss.seen else loss.acknowledged_s[0]
+        return [each.fault for each in select_candidates(run.suspects, begin_s * 1e9, loss.between_s[1] * 1e9, loss.by)]
+    by_injection = {fault.invoked: fault for fault in run.faults.intervals}
+    return [by_injection[injection] for injection in loss.candidates]
 
 
-def _list_occasions(loss: Loss, run: RunRecord) -> list[Occasion]:
-    occasions = []
-    for stretch in find_stretches(loss, run.faults.history)[:MAX_OCCASIONS]:
-        happened = _summarize_between(stretch.first, stretch.last, (), run, loss.by)
-        _add_episodes(happened, stretch.last_acknowledged, stretch.last, run)  # an earlier episode did not end the stretch
-        later = sum(fault.in_place and stretch.last < fault.first <= loss.ops[3] for fault in run.faults.intervals)
-        occasions.append(Occasion(stretch.burst.count, (stretch.burst.from_s, stretch.burst.to_s), happened, later))
-    return occasions
+def _list_candidates(anomaly: Anomaly, span: Span, results: Results, run: RunRecord) -> list[FaultInterval]:
+    """Return the faults that could have caused an anomaly within a span, the likeliest first."""
+    history = run.faults.history
+    if (loss := _find_loss(anomaly, history, results)) is not None:
+        return _list_candidates_of_loss(loss, run)
+    # The op next to a finding inside the nodes may be much older than the finding.
+    begin = period[0] if (period := get_period(anomaly)) is not None else history.ops[span.first].time
+    candidates = select_candidates(run.suspects, begin, span.wrong.time, _get_involved_nodes(anomaly, history))
+    if anomaly.kind == ON_SOME_NODES:  # a later fault on another replica takes nothing from those that lack the write
+        lacking = {node for at_end in results.at_end for node in at_end.not_on}
+        candidates = [each for each in candidates if each.fault.start <= begin or not each.spares(lacking, run.faults.node_count)]
+    return [each.fault for each in candidates]
 
 
-def _add_episodes(happened: Happened, first: int, last: int, run: RunRecord) -> None:
-    """Note the episodes between two positions, and the faults that ran beside them."""
-    ops = run.faults.history.ops
-    plays = select_plays(run.faults.plays, ops[first].time, ops[last].time)
-    if not plays:
-        return
-    happened.episodes = [_describe_play(play, last, run) for play in plays]
-    beside = [fault for fault in select_active(run.faults.intervals, first, last) if not get_episode(fault)]
-    happened.beside = [_format_fault(fault, run) for fault in beside]
+def _add_episodes(happened: Happened, candidates: Sequence[FaultInterval], last: int, run: RunRecord) -> None:
+    """Note the candidates' episodes up to a position, and the candidates beside them. Without any, note the last episode before."""
+    play_of = {fault.invoked: play for play in run.faults.plays for fault in play.faults}
+    plays = [play_of[fault.invoked] for fault in candidates if fault.invoked in play_of]
+    if not candidates:
+        plays = [play for play in run.faults.plays if play.faults[0].first <= last][-1:]
+    happened.episodes = [_describe_play(play, last, run) for play in {play.start: play for play in plays}.values()]
+    if plays:
+        happened.beside = [_format_fault(fault, run) for fault in candidates if not get_episode(fault)]
 
 
 def _describe_play(play: Play, last: int, run: RunRecord) -> Episode:
     """Describe an episode with the faults that had begun by a position: `n1 (primary) isolated`."""
     names = []
     for fault in play.faults:
-        if fault.first > last:
+        if fault.invoked > last:
             break
         name, struck = name_fault(fault, run.faults.node_count), sorted(get_struck_nodes(fault.value))
         if len(struck) == 1 and struck[0] in run.faults.list_hit_primaries(fault) and name.startswith(f"{struck[0]} "):
@@ -160,25 +166,17 @@ def _weigh_downtimes(results: Results, nodes: Sequence[str], run: RunRecord) -> 
     lost = [write for write in fates.lost if not write.lacking]
     for loss in (loss for at_end in results.at_end for loss in at_end.lost):
         first, last = loss.ops[:2]
-        _weigh_downtime(loss.happened, [write for write in lost if first <= write.ack.index <= last], evidence, run)
+        _weigh_downtime(loss.happened, [write for write in lost if first <= write.ack.index <= last], evidence)
     if results.example is not None and results.example.type == "lost-write":
-        _weigh_downtime(results.example.happened, lost, evidence, run)
+        _weigh_downtime(results.example.happened, lost, evidence)
 
 
-def _weigh_downtime(happened: Happened, lost: Sequence[Write], evidence: Evidence, run: RunRecord) -> None:
-    """Set `lost_last`. If later writes survived the outage, put first the faults during the lost ones."""
+def _weigh_downtime(happened: Happened, lost: Sequence[Write], evidence: Evidence) -> None:
+    """Set `lost_last`."""
     if not lost or not any(evidence.serving <= set(down.nodes) for down in happened.all_down):
         return
     sample = take_sample(lost)
     happened.lost_last = 2 * sum(is_last_before_total_crash(write, evidence) for write in sample) > len(sample)
-    if happened.lost_last:
-        return
-    counts: Counter[int] = Counter()
-    for write in sample:
-        counts.update(fault.invoked for fault in select_active(run.faults.intervals, write.call.index, write.ack.index))
-    during = sorted((fault for fault in run.faults.intervals if counts[fault.invoked]), key=lambda fault: -counts[fault.invoked])
-    ranked = dict.fromkeys([*(_format_fault(fault, run) for fault in during), *happened.faults])
-    happened.faults = list(ranked)[:MAX_SHOWN]
 
 
 def _is_dated(anomaly: Anomaly, history: History) -> bool:
@@ -190,10 +188,9 @@ def _get_involved_nodes(anomaly: Anomaly, history: History) -> set[str]:
     return {node for index in anomaly.ops if (node := history.ops[index].node)} | set(anomaly.witness.get("nodes", ()))
 
 
-def _summarize_between(first: int, last: int, nodes: Collection[str], run: RunRecord, quoted: Collection[str] = ()) -> Happened:
-    """Summarize what happened between the ops at two positions. The log lines of `quoted`, or else of `nodes`, are preferred."""
+def _summarize_between(first: int, last: int, candidates: Sequence[FaultInterval], nodes: Collection[str], run: RunRecord) -> Happened:
+    """Summarize what happened between the ops at two positions. The log lines of `nodes` are preferred."""
     begin, end = run.faults.history.ops[first].time, run.faults.history.ops[last].time
-    ranked = run.faults.around(first, last, nodes)
     primary_changes, primary_since_s = [], 0.0
     for event in run.events:
         if event["event"] == "primary-changed":
@@ -208,20 +205,16 @@ def _summarize_between(first: int, last: int, nodes: Collection[str], run: RunRe
                     run.held, {*event["before"], *event["primaries"]}, seen_s - event.get("unseen_s", 0)
                 )
             primary_since_s = round(event["time"] / 1e9, 1)
-    kinds = sorted({fault.kind for fault in (*ranked.matter, *ranked.others)})
-    faults = ranked.matter or ranked.others
-    fault_texts, omitted_count = [_format_fault(fault, run) for fault in faults[:MAX_SHOWN]], len(faults[MAX_SHOWN:])
-    last_fault_text = "" if faults else _describe_last_fault(last, run)
+    injections = {fault.invoked for fault in candidates}
     happened = Happened(
-        ranked.all_down,
-        fault_texts,
-        omitted_count,
-        kinds,
-        primary_changes,
-        _select_log_lines(begin, end, quoted or nodes, ranked.matter, run),
-        last_fault_text,
+        all_down=[down for down in run.faults.all_down if down.from_s * 1e9 <= end and not injections.isdisjoint(down.faults)],
+        faults=[_format_fault(fault, run) for fault in candidates],
+        kinds=sorted({fault.kind for fault in candidates}),
+        primaries=primary_changes,
+        wrote=_select_log_lines(begin, end, nodes, candidates, run),
+        earlier="" if candidates else _describe_last_fault(last, run),
     )
-    _add_episodes(happened, first, last, run)
+    _add_episodes(happened, candidates, last, run)
     return happened
 
 
@@ -274,19 +267,6 @@ def _find_shrinks(loss: Loss, convergence: Mapping[str, Any]) -> list[Shrank]:
         else:
             shrinks.append(Shrank((begin, end), {shrink["node"]: (shrink["before"], shrink["after"])}))
     return sorted(shrinks, key=lambda shrink: min(after - before for before, after in shrink.nodes.values()))
-
-
-def _locate_loss(loss: Loss, history: History) -> tuple[int, int]:
-    """Return the positions between which the largest part of a loss disappeared, as far as that is known."""
-    first, _, last_present, missing = loss.ops
-    # Samples of the replicas show when the data disappeared. Span all shrinks if there are few, else take only the largest.
-    if loss.shrank:
-        times = [shrink.between_s for shrink in loss.shrank[: 1 if len(loss.shrank) > MAX_MERGED_SHRINKS else MAX_MERGED_SHRINKS]]
-        span = min(begin for begin, _ in times), max(end for _, end in times)
-        begin, end = (bisect_left(history.ops, second * 1e9, key=lambda op: op.time) for second in span)
-        return min(max(begin - 1, 0), missing), min(end, missing)  # the ops around it: there may be none in between
-    # Without samples, rely on reads. Unless one showed the items after their last acknowledgement, start at the first one.
-    return last_present if loss.seen else first, missing
 
 
 def _list_faults_throughout(first: int, last: int, loss: Loss, run: RunRecord) -> list[str]:
@@ -342,11 +322,13 @@ def _find_earliest_violation(history: History, run: RunRecord, results: Results)
     """Return the reported violation that showed first, with its circumstances."""
     violations = [anomaly for anomaly in results.anomalies if not results.broken or anomaly.type in results.broken]
     violations = [anomaly for anomaly in violations if _is_dated(anomaly, history)]
+    # An outage is no moment at which the state went wrong, and the verdict puts it last.
+    violations = [anomaly for anomaly in violations if anomaly.type not in AVAILABILITY_TYPES] or violations
     # The verdict leads with what clients saw, so that is what the cause must be about.
     violations = [anomaly for anomaly in violations if anomaly.ops] or violations
     # A checker may give one witness for several items, which is then still one violation to examine.
     distinct = {(anomaly.type, anomaly.message, *anomaly.ops): anomaly for anomaly in violations if not anomaly.allowed}
-    spans = [(_find_span(anomaly, history, results, run.faults), anomaly) for anomaly in distinct.values()]
+    spans = [(_find_span(anomaly, history, results, run), anomaly) for anomaly in distinct.values()]
     if not spans:
         return None
     # Count, for each kind of fault, the violations that arose during one. "" counts those without any fault.
@@ -354,9 +336,14 @@ def _find_earliest_violation(history: History, run: RunRecord, results: Results)
     for span, _ in spans:
         count_by_kind.update({fault.kind for fault in select_active(run.faults.intervals, span.first, span.wrong.index)} or {""})
     first_fault = min((fault.first for fault in run.faults.intervals if not fault.skipped), default=len(history.ops))
-    (last_good, first_bad, first), anomaly = min(spans, key=lambda pair: pair[0].wrong.index)
-    happened = _summarize_between(first, first_bad.index, _get_involved_nodes(anomaly, history), run)
-    _add_episodes(happened, min(first, _find_last_write(anomaly, first_bad, history)), first_bad.index, run)
+    earliest, anomaly = min(spans, key=lambda pair: pair[0].wrong.index)
+    last_good, first_bad, first = earliest
+    # Those that could act in the narrower span come first.
+    since_write = earliest._replace(first=min(first, _find_last_write(anomaly, first_bad, history)))
+    candidates = {fault.invoked: fault for span in (earliest, since_write) for fault in _list_candidates(anomaly, span, results, run)}
+    happened = _summarize_between(first, first_bad.index, list(candidates.values()), _get_involved_nodes(anomaly, history), run)
+    middle = sorted(span.wrong.time for span, _ in spans)[len(spans) // 2]
+    begun_kinds = {each.fault.kind for each in run.suspects if each.fault.start <= middle}
     return Example(
         anomaly.type,
         (round(last_good.time / 1e9, 3) if last_good is not None else None, round(first_bad.time / 1e9, 3)),
@@ -366,6 +353,7 @@ def _find_earliest_violation(history: History, run: RunRecord, results: Results)
         dict(count_by_kind.most_common()),
         len(spans),
         sum(span.wrong.index < first_fault for span, _ in spans),
+        sorted({each.fault.kind for each in run.suspects} - begun_kinds),
     )
 
 
@@ -380,15 +368,17 @@ def _find_last_write(anomaly: Anomaly, wrong: Op, history: History) -> int:
     return max((op.index for op in sent if op.type == INVOKE and op.f != "read"), default=wrong.index)
 
 
-def _find_span(anomaly: Anomaly, history: History, results: Results, faults: RunFaults) -> Span:
+def _find_span(anomaly: Anomaly, history: History, results: Results, run: RunRecord) -> Span:
     """Return the span in which an anomaly arose. If no fault was active then, widen it to the anomaly's earlier ops."""
     if (period := get_period(anomaly)) is not None:
         return _span_of_period(period, history)
+    if (loss := _find_loss(anomaly, history, results)) is not None:
+        return Span(history.ops[loss.ops[2]], history.ops[loss.ops[3]], loss.ops[2])
+    faults = run.faults
     span = (
-        _span_of_loss(anomaly, history, results)
-        or _span_of_duplicate(anomaly, history, faults)
+        _span_of_duplicate(anomaly, history, faults)
         or _span_of_failed_write(anomaly, history, faults)
-        or _span_of_ops(anomaly, history)
+        or _span_of_ops(anomaly, history, run.misses.find(anomaly))
     )
     if select_active(faults.intervals, span.first, span.wrong.index):
         return span
@@ -402,17 +392,14 @@ def _span_of_period(period: tuple[int, int], history: History) -> Span:
     return Span(replace(history.ops[first], time=period[0]), replace(history.ops[last], time=period[1]), first)
 
 
-def _span_of_loss(anomaly: Anomaly, history: History, results: Results) -> Span | None:
-    """Return the span in which a lost element disappeared, if only one is possible."""
+def _find_loss(anomaly: Anomaly, history: History, results: Results) -> Loss | None:
+    """Return the loss to which a lost element belongs, if only one is possible."""
     if anomaly.kind != ON_NO_NODE:
         return None
-    acknowledged = [index for index in anomaly.ops if history.ops[index].type == OK]
+    acknowledged = [index for index in anomaly.ops if history.ops[index].type == OK and history.ops[index].f != "read"]
     lost = [loss for at_end in results.at_end for loss in at_end.lost]
     matching = [loss for loss in lost if any(loss.ops[0] <= index <= loss.ops[1] for index in acknowledged)]
-    if len(matching) != 1:
-        return None
-    last_good, missing = _locate_loss(matching[0], history)
-    return Span(history.ops[last_good], history.ops[missing], last_good)
+    return matching[0] if len(matching) == 1 else None
 
 
 def _span_of_duplicate(anomaly: Anomaly, history: History, faults: RunFaults) -> Span | None:
@@ -435,10 +422,10 @@ def _span_of_failed_write(anomaly: Anomaly, history: History, faults: RunFaults)
     return Span(call, completion, call.index)
 
 
-def _span_of_ops(anomaly: Anomaly, history: History) -> Span:
+def _span_of_ops(anomaly: Anomaly, history: History, first_miss: Op | None) -> Span:
     """Return the span from the last completion of another operation to the op that shows the anomaly."""
-    last = _find_proving_op(anomaly, history)
-    ops = [history.ops[index] for index in sorted(anomaly.ops) if index <= last]
+    last = _find_proving_op(anomaly, history) if first_miss is None else first_miss.index
+    ops = [history.ops[index] for index in sorted({*anomaly.ops, last}) if index <= last]
     first_bad = ops[-1]
     if str(anomaly.kind).startswith("held-twice"):  # the cause lies after the first holder's acquisition, long before the search is stuck
         return Span(None, first_bad, ops[0].index)

@@ -1,4 +1,4 @@
-"""Finds the episodes that a run played, and those that coincide with a moment.
+"""Finds the episodes that a run played.
 
 An episode is a short schedule whose faults belong together: one may prepare a bug, and have ended before another triggers it. So a cause is
 named as a whole episode. Each of its injections has the episode's name in its value, and episodes never overlap.
@@ -45,9 +45,3 @@ def list_plays(intervals: Iterable[FaultInterval], events: Sequence[Mapping[str,
         if fault.in_place and (name := get_episode(fault)):
             plays.setdefault((bisect_right(beginnings, fault.certain[0]), name), Play(name, [])).faults.append(fault)
     return list(plays.values())
-
-
-def select_plays(plays: Sequence[Play], begin: int, end: int) -> list[Play]:
-    """Return the plays that overlap a period or, if none does, the last one before it, whose effects may have lasted."""
-    begun = [play for play in plays if play.start <= end]
-    return [play for play in begun if play.end >= begin] or begun[-1:]

@@ -59,8 +59,20 @@ def describe_complete_data(all_counts: Sequence[AtEnd], *, replicas_differ: bool
     return sentences
 
 
+def find_diverged_nodes(all_counts: Sequence[AtEnd]) -> list[str]:
+    """Return a node that lacks acknowledged data and another one, if each has something that the other lacks; else []."""
+    for counts in all_counts:
+        for node in counts.not_on:
+            for other in counts.behind.get(node, ()):
+                if node in counts.behind.get(other, ()):
+                    return sorted((node, other))
+    return []
+
+
 def may_only_be_late(all_counts: Sequence[AtEnd]) -> bool:
     """Return whether data is missing, but all of it is on some node, which may yet pass it on. That must not be called lost."""
+    if find_diverged_nodes(all_counts):
+        return False
     return any(counts.on_some_nodes for counts in all_counts) and not any(counts.on_no_node for counts in all_counts)
 
 

@@ -92,15 +92,22 @@ def _has_settings(plan: Plan, finding: Finding) -> bool:
 
 
 def _coincides_with_faults(results: Results, types: Collection[str], kinds: Collection[str]) -> bool:
-    """Return whether at least half of the violations arose during faults of these kinds, so that those can be blamed."""
+    """Return whether at least half of the violations have a fault of these kinds among their candidates."""
     staleness = (results.checkers.get("staleness") or {}).get("facts") or {}
     if "nonlinearizable" in types and (stale_reads := staleness.get("behind")):  # it counts all stale reads, not only the reported ones
         counts_during_faults = [counts["behind"] for name, counts in (staleness.get("faults") or {}).items() if name in kinds]
         return bool(2 * sum(counts_during_faults) >= stale_reads)
+    if "lost-write" in types and (losses := [loss for at_end in results.at_end for loss in at_end.lost]):
+        explained = [loss for loss in losses if not set(kinds).isdisjoint(loss.happened.kinds)]
+        return 2 * sum(loss.count for loss in explained) >= sum(loss.count for loss in losses)
     anomalies = [anomaly for anomaly in results.anomalies if anomaly.type in types and anomaly.type in TYPES_SPANNING_CAUSE]
     if anomalies:
         return 2 * sum(any(fault.partition(" ")[0] in kinds for fault in anomaly.faults) for anomaly in anomalies) >= len(anomalies)
-    return results.example is None or 2 * results.example.before <= results.example.of  # other anomalies may show long after their fault
+    if (example := results.example) is None:
+        return True
+    # Other anomalies may show long after their fault, so it need only have begun.
+    is_too_late = example.type in types and not set(kinds).isdisjoint(example.later_kinds)
+    return not is_too_late and 2 * example.before <= example.of
 
 
 def _is_same_test(plan: Plan, results: Results, finding: Finding) -> bool:

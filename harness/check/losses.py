@@ -9,9 +9,9 @@ Example: the gaps [1, 5], [3, 8] and [6, 9] give two losses. The first two items
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import Counter
-from collections.abc import Collection, Hashable, Iterable, Mapping
+from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.core.fault_costs import Burst
@@ -19,7 +19,7 @@ from splitbrain.harness.core.verdict import Loss
 from splitbrain.harness.history.history import History
 
 MIN_BURST_PAUSE_NS = 500_000_000
-MAX_INITIAL_POSITION = 200  # a node whose first write comes later did not take writes from the start
+MAX_INITIAL_POSITION = 200  # a write that comes later is not the first of the load
 
 
 class ReadResult(NamedTuple):
@@ -31,11 +31,16 @@ class ReadResult(NamedTuple):
 
 
 class Gap(NamedTuple):
-    """A lost item, as three positions: its acknowledgement, when it was last known to exist (`there`), and when it was `missing`."""
+    """A lost item, as three positions: its acknowledgement, when it was last known to exist (`there`), and when it was `missing`.
+
+    `reads` are those of its key, in order of invocation. All from `first_miss` on lack it.
+    """
 
     acknowledged: int
     there: int
     missing: int
+    reads: Sequence[ReadResult] = ()
+    first_miss: int = 0
 
 
 def find_gaps(lost: Mapping[Hashable, tuple[int, int]], reads: Iterable[ReadResult]) -> list[Gap]:
@@ -58,7 +63,7 @@ def find_gaps(lost: Mapping[Hashable, tuple[int, int]], reads: Iterable[ReadResu
             last_present, last_present_end = last_read_of[item].call, last_read_of[item].ret
         # The first read that begins after that operation completed cannot have the item. The gap ends at that read's completion.
         if (next_read := bisect_right(calls, last_present_end)) < len(reads_by_call):
-            gaps.append(Gap(acknowledged, last_present, reads_by_call[next_read].ret))
+            gaps.append(Gap(acknowledged, last_present, reads_by_call[next_read].ret, reads_by_call, next_read))
     return gaps
 
 
@@ -71,13 +76,14 @@ def group_into_losses(gaps: Iterable[Gap], history: History) -> list[Loss]:
             groups[-1].append(gap)
         else:
             groups.append([gap])
-    return sorted((_make_loss(group, history) for group in groups), key=lambda loss: -loss.count)
+    return sorted((make_loss(group, history) for group in groups), key=lambda loss: -loss.count)
 
 
-def _make_loss(group: list[Gap], history: History) -> Loss:
+def make_loss(group: list[Gap], history: History) -> Loss:
+    """Return the record of items that disappeared together."""
     acknowledged = sorted(gap.acknowledged for gap in group)
-    # The loss happened in the intersection of the gaps. The group is sorted by their ends.
-    last_present, missing = max(gap.there for gap in group), group[0].missing
+    # The loss happened in the intersection of the gaps.
+    last_present, missing = max(gap.there for gap in group), min(gap.missing for gap in group)
     seconds = [round(history.ops[position].time / 1e9, 3) for position in (acknowledged[0], acknowledged[-1], last_present, missing)]
     count_by_node = Counter(node for position in acknowledged if (node := history.ops[position].node))
     return Loss(
@@ -87,35 +93,41 @@ def _make_loss(group: list[Gap], history: History) -> Loss:
         dict(count_by_node.most_common()),
         [acknowledged[0], acknowledged[-1], last_present, missing],
         min(gap.there for gap in group) > acknowledged[-1],  # `seen`: reads showed every item after the last acknowledgement
-        bursts=_split_into_bursts(acknowledged, history) if "run" in history.header else [],
+        bursts=[_make_burst(series, history) for series in split_into_series(group, history)] if "run" in history.header else [],
     )
 
 
-def _split_into_bursts(acknowledged: list[int], history: History) -> list[Burst]:
-    """Split lost writes by node, and at each pause in which that node acknowledged other writes. Each burst may have its own cause."""
-    import numpy as np
+def split_into_series(gaps: Iterable[Gap], history: History, kept: Sequence[int] | None = None) -> list[list[Gap]]:
+    """Split lost writes at each pause in which others were acknowledged that survived. Each series may have its own cause.
 
+    If writes overwrite each other, `kept` has the sorted acknowledgements of those that are known to have survived.
+    """
+
+    def is_break(before: int, after: int) -> bool:
+        if history.outline.time[after] - history.outline.time[before] <= MIN_BURST_PAUSE_NS:
+            return False
+        if kept is None:
+            return _has_success(history, after, slice(before + 1, after))
+        return bisect_left(kept, after) > bisect_right(kept, before)
+
+    series: list[list[Gap]] = []
+    for gap in sorted(gaps, key=lambda gap: gap.acknowledged):
+        if not series or is_break(series[-1][-1].acknowledged, gap.acknowledged):
+            series.append([])
+        series[-1].append(gap)
+    return series
+
+
+def is_first_write(acknowledged: int, history: History) -> bool:
+    """Return whether the load began with the write that was acknowledged at this position."""
+    return acknowledged < MAX_INITIAL_POSITION and not _has_success(history, acknowledged, slice(acknowledged))
+
+
+def _has_success(history: History, like: int, span: slice) -> bool:
     outline = history.outline
-    positions = np.array(acknowledged)
+    return bool(((outline.kind[span] == outline.kind[like]) & (outline.f[span] == outline.f[like])).any())
 
-    def count_successes(like: int, first: int, last: int, on_any_node: bool = False) -> int:
-        span = slice(first, last)
-        is_alike = (outline.kind[span] == outline.kind[like]) & (outline.f[span] == outline.f[like])
-        if not on_any_node:
-            is_alike &= outline.node[span] == outline.node[like]
-        return int(np.count_nonzero(is_alike))
 
-    def make_burst(first: int, last: int, count: int) -> Burst:
-        first_s, last_s = (round(int(outline.time[position]) / 1e9, 3) for position in (first, last))
-        is_initial = first < MAX_INITIAL_POSITION and not count_successes(first, 0, first)
-        return Burst(count, first_s, last_s, is_initial)
-
-    if count_successes(acknowledged[0], 0, acknowledged[-1] + 1, on_any_node=True) <= len(acknowledged):  # everything was erased
-        return [make_burst(acknowledged[0], acknowledged[-1], len(acknowledged))]
-    bursts = []
-    for node in set(outline.node[positions].tolist()):
-        own = positions[outline.node[positions] == node]
-        pauses = np.flatnonzero(np.diff(outline.time[own]) > MIN_BURST_PAUSE_NS).tolist()
-        cuts = [pause + 1 for pause in pauses if count_successes(own[pause], own[pause] + 1, own[pause + 1])]
-        bursts += [make_burst(int(part[0]), int(part[-1]), len(part)) for part in np.split(own, cuts)]
-    return sorted(bursts, key=lambda burst: burst.from_s)
+def _make_burst(series: Sequence[Gap], history: History) -> Burst:
+    first_s, last_s = (round(int(history.outline.time[gap.acknowledged]) / 1e9, 3) for gap in (series[0], series[-1]))
+    return Burst(len(series), first_s, last_s, is_first_write(series[0].acknowledged, history))

@@ -14,6 +14,7 @@ from splitbrain.harness.check.causes import KILLING_EFFECTS, RunFaults, get_effe
 from splitbrain.harness.check.failovers import find_failovers
 from splitbrain.harness.check.intervals import FaultInterval, get_affected_nodes
 from splitbrain.harness.check.primary_terms import list_primaries_at
+from splitbrain.harness.check.windows import CUTTING_EFFECTS
 from splitbrain.harness.check.write_fates import Fates, Write
 from splitbrain.harness.core.fixes import Mechanism
 from splitbrain.harness.core.op import Op
@@ -23,7 +24,6 @@ LAG_NS = 2 * SECOND  # how far a replica may lag without a fault, and how long a
 NOTICE_NS = 5 * SECOND  # how long a new primary may serve before a poll sees it
 AFTERMATH_NS = 10 * SECOND  # a fault that ended this long before a failover may still have caused it
 CRASHING_EFFECTS = KILLING_EFFECTS | {"delete"}
-CUTTING_EFFECTS = frozenset({"links", "flap", "pause"})
 POWER_EFFECT = "disk:power"
 
 
@@ -199,7 +199,7 @@ def blame_partition(write: Write, evidence: Evidence) -> set[str]:
     blamed: set[str] = set()
     for cut in evidence.cuts:
         reunited = inf if write.lacking else _get_end(cut) + AFTERMATH_NS  # nodes that end with different data never did
-        if cut.start <= write.ack.time <= reunited:
+        if cut.start <= write.ack.time <= reunited and _may_have_vanished(write, cut.start, reunited):
             blamed |= evidence.struck[cut.invoked]
     return blamed
 

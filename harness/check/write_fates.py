@@ -116,8 +116,16 @@ def find_fates(history: History, events: Sequence[Any], at_ends: Sequence[AtEnd]
     if incomplete[0].of == "keys":
         return _find_register_fates(history, _Contents(history, final_start), incomplete[0])
     if incomplete[0].of in ("adds", "appends", "enqueues"):
-        return _find_element_fates(history, _Contents(history, final_start), _find_rival_primaries(events))
+        fates = _find_element_fates(history, _Contents(history, final_start), _find_rival_primaries(events))
+        fates.lost = [_apply_window(write, incomplete[0]) for write in fates.lost]
+        return fates
     return Fates()
+
+
+def _apply_window(write: Write, at_end: AtEnd) -> Write:
+    """Give a write the end of its loss's window, which also rests on the samples. No later fault can then explain it."""
+    ends_s = [loss.between_s[1] for loss in at_end.lost if loss.ops[0] <= write.ack.index <= loss.ops[1]]
+    return write._replace(missed_at=max(ends_s) * 1e9) if ends_s else write
 
 
 def _find_rival_primaries(events: Sequence[Any]) -> set[str]:

@@ -44,6 +44,8 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
     rejoined_s      the seconds from `to_s` until all affected nodes were ready again; absent if that was not observed
     not_rejoined    the nodes that never were
     lost            how many acknowledged writes were lost; absent if the workload cannot count them
+    lost_in_doubt   how many of these it is only the likeliest cause of
+    maybe_lost      how many writes that are counted in other rows it may have destroyed
     lost_over_s     the seconds between the first and the last of their acknowledgements
     max_outage_s    the limit that applies, from --max-outage or the schedule
     too_long        an outage exceeded that limit
@@ -68,6 +70,8 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
     too_long: bool = False
     majority_down_s: float | None = None
     steps: list[str] = []
+    lost_in_doubt: int = 0
+    maybe_lost: int = 0
 
 
 class Burst(msgspec.Struct):

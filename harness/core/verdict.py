@@ -72,7 +72,7 @@ class Happened(msgspec.Struct, omit_defaults=True):
     """What happened between two moments of a run.
 
     all_down   when all nodes were down at once
-    faults     the faults in effect, most likely cause first
+    faults     the faults that could act then, most likely cause first
     others     the number of further faults
     kinds      the kinds of all these faults
     primaries  changes of the primary: {"at_s", "before": [nodes], "now": [nodes], "since_s": since when the former were primary,
@@ -80,7 +80,7 @@ class Happened(msgspec.Struct, omit_defaults=True):
     wrote      relevant lines of the nodes' logs, most relevant first
     earlier    if no fault was in effect: the last one before, whose effects may have lasted
     lost_last  if all nodes were down: true if the lost writes were the last before that, false if later writes survived it; else null
-    episodes   the episodes that were being played; if there was none, the last one before
+    episodes   the episodes of these faults, most likely cause first; if there was none, the last one before
     beside     if there are `episodes`: the faults in effect that belong to none
     """
 
@@ -118,7 +118,7 @@ class Shrank(msgspec.Struct):
 class Occasion(msgspec.Struct):
     """Lost items that were acknowledged in a row.
 
-    happened  what happened from then until the next write was acknowledged
+    happened  what happened in their window
     later     how many more faults began before a read missed them
     """
 
@@ -141,11 +141,13 @@ class Loss(msgspec.Struct, omit_defaults=True):
     Only for runs:
 
     shrank          when nodes' entry counts dropped, the largest drop first
-    happened        what happened at the largest drop; else in `between_s`, or since the first acknowledgement if they were not `seen`
+    candidates      the injections of the faults that could have destroyed them, the likeliest first; null if that was not examined
+    may_need_no_fault  no fault met them and no read shows that they were stored, so all candidates may be harmless
+    happened        these faults, and what else happened in `between_s`
     during          the faults that were in effect at every one of their acknowledgements
     since           the faults that began in the second before the first acknowledgement
     after           other faults on the nodes that acknowledged them, in effect while they were pending or just before; the latest first
-    occasions       if reads do not tell which of many faults destroyed them: their stretches, the largest first
+    occasions       if reads do not tell which of several faults destroyed them: one entry for all of them
     """
 
     count: int
@@ -161,6 +163,8 @@ class Loss(msgspec.Struct, omit_defaults=True):
     after: list[str] = []
     bursts: list[Burst] = []
     occasions: list[Occasion] = []
+    candidates: list[int] | None = None
+    may_need_no_fault: bool = False
 
 
 class Example(msgspec.Struct, omit_defaults=True):
@@ -170,6 +174,7 @@ class Example(msgspec.Struct, omit_defaults=True):
     during     kind of fault -> how many of the reported violations arose while one was in effect; "" counts those without a fault
     of         how many reported violations were examined
     before     how many of them arose before the first fault began (later, even a healed fault may have had effects)
+    later_kinds  the kinds of fault that were first injected only after most of them
     """
 
     type: str
@@ -180,6 +185,7 @@ class Example(msgspec.Struct, omit_defaults=True):
     during: dict[str, int] = {}
     of: int = 0
     before: int = 0
+    later_kinds: list[str] = []
 
 
 class Known(msgspec.Struct):
@@ -220,6 +226,7 @@ class AtEnd(msgspec.Struct):
     unread          the nodes that did not answer every final read
     lost            when the items that are on no node disappeared
     example         one of the missing items, in a sentence, if the checker reports no `lost-write` anomalies
+    behind          node -> the nodes whose final reads have something that its own lack
     """
 
     of: str
@@ -236,6 +243,7 @@ class AtEnd(msgspec.Struct):
     unread: list[str] = []
     lost: list[Loss] = []
     example: str = ""
+    behind: dict[str, list[str]] = {}
 
     def add(self, must: Collection[Hashable], shown: Mapping[str, Collection[Hashable]], nodes: Sequence[str]) -> frozenset[Hashable]:
         """Count one object (a set, an account, a list), and return its items that are on no node.
@@ -253,6 +261,10 @@ class AtEnd(msgspec.Struct):
         for node, elements in sorted(present.items()):
             if missing_count := len(on_any_node) - len(elements):
                 self.not_on[node] = self.not_on.get(node, 0) + missing_count
+        held = {node: frozenset(elements) for node, elements in shown.items()}
+        for node, elements in held.items():
+            if ahead := [other for other in held if not held[other] <= elements]:
+                self.behind[node] = sorted({*self.behind.get(node, ()), *ahead})
         return frozenset(must) - on_any_node
 
 

@@ -123,12 +123,7 @@ def _list_suspects(results: Results, anomaly: str) -> list[Episode]:
     of_losses = [*(occasion.happened for occasion in occasions), *(loss.happened for loss in losses if not loss.occasions)]
     of_example = [results.example.happened] if results.example is not None else []
     moments = [*of_losses, *of_example] if anomaly.startswith(LOSS_ANOMALIES) else [*of_example, *of_losses]
-    return [episode for happened in moments for episode in _rank_episodes(happened.episodes)]
-
-
-def _rank_episodes(episodes: Sequence[Episode]) -> Sequence[Episode]:
-    """Order the episodes of one span. In a long one, the violation only came to light at the end, and its write was made at the start."""
-    return episodes if len(episodes) > 2 else episodes[::-1]
+    return [episode for happened in moments for episode in happened.episodes]
 
 
 def _list_episode_cases(base: ShrinkCase, source: Source, plays: Sequence[_Play], suspects: Sequence[Episode]) -> list[Variant]:

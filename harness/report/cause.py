@@ -10,62 +10,51 @@ and `held` (node -> its number of entries).
 
 from __future__ import annotations
 
-from collections import Counter
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 from typing import Any
 
 from msgspec.structs import replace
 
-from splitbrain.harness.check.circumstances import MAX_MERGED_SHRINKS
 from splitbrain.harness.check.intervals import DISPLAY_NAMES
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import SERVING, Anomaly, AtEnd, Downtime, Episode, Example, Happened, Known, Loss, Occasion, Primaries
+from splitbrain.harness.core.verdict import SERVING, Anomaly, AtEnd, Downtime, Episode, Example, Happened, Known, Loss, Primaries
 from splitbrain.harness.store.results import Results
 
 LOG_LABEL = "node logs"  # of quoted log lines, in which node names are not replaced
 MAX_QUOTES = 2
 CAUSE_LABEL = "likely cause"
-DOMINANT_SHARE = 0.6  # a moment (or node) is singled out if it accounts for this share of the losses (or stale reads)
+DOMINANT_SHARE = 0.6  # a node is singled out if it served this share of the stale reads
 MAX_KEY_CHARS = 40  # characters of a key
-MAX_EVENTS = 4  # downtimes, faults and changes of primary around one violation
+MAX_BRIEF_CANDIDATES = 8  # --details names all
 MAX_LISTED = 2  # changes of primary, periods or drops that are listed
 MAX_EPISODE_FAULTS = 5
-SHRINK_HINT = "`splitbrain shrink` tests which faults matter"
 LOCK_ANOMALY_PREFIX = "held-twice"  # prefix of the lock anomaly types
 WITHOUT_FAULTS = "so they also occur without faults"
 NO_FAULT = "no fault"  # the staleness checker's label for reads outside any fault
 
 
-def describe_cause(results: Results, shown: Anomaly | None = None, most_events: int = MAX_EVENTS) -> Iterator[tuple[str, list[str]]]:
-    """Yield (label, lines) pairs: when data was lost, the likely cause, and what the nodes logged. `shown` is the verdict's example."""
+def describe_cause(results: Results, shown: Anomaly | None = None, most: int | None = None) -> Iterator[tuple[str, list[str]]]:
+    """Yield (label, lines) pairs: when data was lost, the likely cause, and what the nodes logged.
+
+    `shown` is the verdict's example, and `most` limits the candidates that are named.
+    """
     known = [_describe_known(results.known, shown)] if results.known is not None else []
-    causes = []
     # Lost data comes first.
     if (at_end := _find_timed_losses(results)) is not None:
-        loss = at_end.lost[0]
-        # No read shows when the writes vanished, so the cause is looked for around their acknowledgements.
-        if loss.occasions and results.coverage:
-            occasions = sorted((each for lost in at_end.lost for each in lost.occasions), key=lambda each: -each.count)
-            yield "timeline", [_describe_loss(at_end, loss)]
-            yield CAUSE_LABEL, [*_describe_occasions(occasions, at_end.on_no_node, most_events), *known]
-            yield LOG_LABEL, _quote_logs(occasions[0].happened, results)
-            return
-        # If one moment accounts for most of the loss, describe only that moment.
-        if loss.count >= DOMINANT_SHARE * at_end.on_no_node:
-            yield "timeline", [_describe_loss(at_end, loss), _describe_drops(loss)]
-            yield CAUSE_LABEL, [*known, *_describe_loss_events(loss, most_events)] if results.coverage else []
-            yield LOG_LABEL, _quote_logs(loss.happened, results)
-            return
-        yield "timeline", [f"writes were lost on at least {len(at_end.lost)} separate occasions"]
-        if results.coverage:
-            causes = [_describe_common_faults([each.happened for each in at_end.lost]), *_describe_preceding(loss)]
+        # Later losses may follow from the first one.
+        loss = min(at_end.lost, key=lambda each: each.between_s[1])
+        yield "timeline", [_describe_loss(at_end, loss), _describe_drops(loss), _describe_preceding(loss)]
+        yield CAUSE_LABEL, [*known, *_describe_losses(results, at_end, loss, most)] if results.coverage else []
+        yield LOG_LABEL, _quote_logs(loss.happened, results)
+        return
     # Otherwise describe the earliest violation.
     if results.example is None:
         yield CAUSE_LABEL, [*known, *_describe_untimed_cause(results, shown)]
         return
-    yield CAUSE_LABEL, [*known, *causes, *_describe_earliest(results, results.example, shown, most_events)]
+    yield CAUSE_LABEL, [*known, *_describe_earliest(results, results.example, shown, most)]
     yield LOG_LABEL, _quote_logs(results.example.happened, results)
 
 
@@ -74,7 +63,7 @@ def _find_timed_losses(results: Results) -> AtEnd | None:
     return next((at_end for at_end in results.at_end if at_end.lost and at_end.lost[0].between_s[1]), None)
 
 
-def _describe_earliest(results: Results, example: Example, shown: Anomaly | None, most_events: int) -> Iterator[str]:
+def _describe_earliest(results: Results, example: Example, shown: Anomaly | None, most: int | None) -> Iterator[str]:
     """Yield what happened around the earliest violation, and what the others have in common with it."""
     if needs_no_fault(example):
         yield "not an injected fault: this happened during normal operation"
@@ -82,8 +71,8 @@ def _describe_earliest(results: Results, example: Example, shown: Anomaly | None
     happened = example.happened
     # If it came before the first fault and nothing happened then, the next sentence says all.
     if happened or not example.before:
-        events = _describe_events(happened, moves=not happened.faults, most=most_events)
-        yield f"{_describe_onset(example, shown)}: {events}"
+        events = _describe_events(happened, moves=not happened.faults, most=most)
+        yield f"{_describe_onset(example, shown)}: {events}{_suggest_shrink(results, happened)}"
     if not happened.episodes:
         yield _describe_stale_reads(results) or _describe_other_cases(example, results)
     elif example.before:  # otherwise nothing follows from a common kind of fault: most episodes have a partition or a crash
@@ -94,7 +83,7 @@ def describe_brief_cause(results: Results, shown: Anomaly | None, is_fault_named
     """Yield when the writes were lost, and the likeliest causes that neither the headline nor a fix names."""
     if results.fixes:  # a fix says more precisely what a known finding would
         results = replace(results, known=None)
-    parts = dict(describe_cause(results, shown, most_events=MAX_LISTED))
+    parts = dict(describe_cause(results, shown, most=MAX_BRIEF_CANDIDATES))
     if sum(counts.on_no_node for counts in results.at_end) > 1:  # the example has the time of a single one
         yield "timeline", parts.get("timeline", [])[:1]
     has_episode = results.example is not None and bool(results.example.happened.episodes)  # the headline does not name it
@@ -118,51 +107,40 @@ def _describe_untimed_cause(results: Results, shown: Anomaly | None) -> list[str
     return [f"active during the example: {'; '.join(shown.faults[:MAX_LISTED])}"] if shown.faults else []
 
 
-def _describe_loss_events(loss: Loss, most_events: int) -> list[str]:
-    """Describe the faults during which the lost writes were acknowledged, and what happened when they disappeared."""
-    mentioned = loss.during[:1] or loss.since[:1]
-    subject = "the write" if loss.count == 1 else "the writes"
-    events = _describe_events(loss.happened, told=mentioned, held=not loss.shrank, most=most_events)
-    is_one_of_many = len(loss.shrank) > MAX_MERGED_SHRINKS  # a fault may have been active at the others
-    when = f"the largest of {len(loss.shrank)} drops in entries" if is_one_of_many else f"the time {subject} disappeared"
-    lines = [f"around {when}: {events}"] if events else []
-    lines += _describe_preceding(loss, [*mentioned, *(fault for fault in loss.after if fault in events)])
-    if loss.during:
-        return [f"{subject} were all acknowledged during the {loss.during[0]}", *lines]
-    return [f"the first lost write was acknowledged just after the start of the {loss.since[0]}", *lines] if loss.since else lines
+def _describe_losses(results: Results, at_end: AtEnd, first: Loss, most: int | None) -> Iterator[str]:
+    """Yield the candidates for the first loss, and then those for the others. The short verdict only sums up many others."""
+    others = [loss for loss in at_end.lost if loss is not first]
+    is_summed_up = most is not None and len(others) > 1
+    for loss in [first] if is_summed_up else [first, *others]:
+        subject = "the write" if loss.count == 1 else "the writes"
+        if others:
+            subject = format_count(loss.count, "write" if loss is first else "more write")
+        events = _describe_events(loss.happened, held=not loss.shrank, most=most)
+        is_in_doubt = loss.may_need_no_fault and bool(loss.happened.faults)
+        if is_in_doubt:
+            events = f"perhaps no fault, since none was active at the last acknowledgement; or {events}"
+        hint = _suggest_shrink(results, loss.happened, is_in_doubt) if loss is first else ""
+        yield f"around the time {subject} disappeared: {events}{hint}"
+    if len(others) > 1:
+        rest = f"the others disappeared on {len(others)} more occasions (--details)" if is_summed_up else ""
+        yield "; ".join(filter(None, [rest, _describe_common_faults([loss.happened for loss in at_end.lost])]))
 
 
-def _describe_occasions(occasions: Sequence[Occasion], total: int, most_events: int) -> list[str]:
-    """Describe what happened when the largest stretch of the `total` lost writes was acknowledged, and how far that is a guess."""
-    largest, others = occasions[0], occasions[1:]
-    subject = f"{largest.count:,} of the {total:,} lost writes"
-    if largest.count == total:
-        subject = "the lost write" if total == 1 else "the lost writes"
-    events = _describe_events(largest.happened, held=False, most=most_events)
-    cause = f"when {subject} {'was' if largest.count == 1 else 'were'} acknowledged (at {largest.acknowledged_s[1]:.1f} s): {events}"
-    remarks = []
-    if counts := Counter(episode.name for each in others for episode in each.happened.episodes[-1:]):
-        listed = [name if count == 1 else f"{name} ({count} times)" for name, count in counts.most_common(MAX_LISTED)]
-        if len(counts) > MAX_LISTED:
-            listed.append(format_count(len(counts) - MAX_LISTED, "more episode"))
-        remarks.append(f"the others coincided with {_join_with_and(listed)}")
-    elif others:
-        remarks.append(f"the others were acknowledged on {format_count(len(others), 'more occasion')}")
-    if largest.later:
-        remarks.append(f"no read rules out the {format_count(largest.later, 'later fault')}; {SHRINK_HINT}")
-    return [cause, "; ".join(remarks)]
+def _list_candidates(happened: Happened) -> list[str]:
+    """Name the candidates, the likeliest first. The faults of an episode count as one, and those of the first episode are listed."""
+    if not happened.episodes:
+        return happened.faults
+    first, *others = happened.episodes
+    episodes = [_describe_episode(first), *(f"{episode.name} (from {episode.from_s:.1f} s)" for episode in others)]
+    leading = [fault for fault in happened.faults[:1] if fault in happened.beside]
+    return [*leading, *episodes, *(fault for fault in happened.beside if fault not in leading)]
 
 
-def _describe_episodes(happened: Happened) -> str:
-    """Describe the episodes around a violation, and the faults beside them. Of many episodes, none is singled out."""
-    episodes = happened.episodes
-    if len(episodes) > MAX_LISTED:
-        return f"any of {len(episodes)} episodes, from {episodes[0].name} to {episodes[-1].name}; {SHRINK_HINT}"
-    text = "; then ".join(map(_describe_episode, episodes))
-    if happened.beside:
-        more = len(happened.beside) - MAX_LISTED
-        text += f"; also {'; '.join(happened.beside[:MAX_LISTED])}{f'; and {more} more' if more > 0 else ''}"
-    return text if happened.faults else f"no fault was active; before that came {text}"
+def _suggest_shrink(results: Results, happened: Happened, is_in_doubt: bool = False) -> str:
+    """Return the end of a sentence with the command that decides among a run's candidates, or "" if there is nothing to decide."""
+    if not results.coverage or not (is_in_doubt or len(_list_candidates(happened)) > 1):
+        return ""
+    return f"; `splitbrain shrink {shlex.quote(results.path)}` decides"
 
 
 def _describe_episode(episode: Episode) -> str:
@@ -172,14 +150,6 @@ def _describe_episode(episode: Episode) -> str:
     if len(faults) > MAX_EPISODE_FAULTS:  # the first ones set the scene, and the last ones led to the violation
         faults[2:-2] = [format_count(len(faults) - 4, "more fault")]
     return f"the episode {episode.name} ({when}): {', then '.join(faults)}"
-
-
-def _describe_preceding(loss: Loss, told: Sequence[str] = ()) -> list[str]:
-    """Describe the faults, other than `told`, that may have prepared a loss."""
-    faults = [fault for fault in loss.after if fault not in told]
-    more = f"; and {format_count(len(faults) - MAX_LISTED, 'more fault')}" if len(faults) > MAX_LISTED else ""
-    subject = "the lost write was" if loss.count == 1 else f"{loss.count:,} lost writes were"
-    return [f"just before or while {subject} acknowledged: {'; '.join(faults[:MAX_LISTED])}{more}"] if faults else []
 
 
 def needs_no_fault(example: Example) -> bool:
@@ -217,6 +187,12 @@ def _describe_loss(at_end: AtEnd, loss: Loss) -> str:
     return f"{subject} {were} acknowledged{clients_text} {span}; {seen}found missing at {missing:.1f} s"
 
 
+def _describe_preceding(loss: Loss) -> str:
+    """Describe the last fault on an acknowledging node that is no candidate. It did not destroy the writes, but may have prepared that."""
+    faults = [fault for fault in loss.after if fault not in loss.happened.faults]
+    return f"earlier, on a node that acknowledged them: {faults[0]}" if faults else ""
+
+
 def _describe_drops(loss: Loss) -> str:
     """Describe drops in the nodes' entry counts, as in `n1 dropped from 1,264 to 0 entries between 11.0 s and 12.8 s`."""
     parts = []
@@ -245,31 +221,28 @@ def _describe_onset(example: Example, shown: Anomaly | None) -> str:
     return f"at the earliest violation ({example.kind or example.type}{key}, {when})"
 
 
-def _describe_events(happened: Happened, *, told: Sequence[str] = (), moves: bool = True, held: bool = True, most: int = MAX_EVENTS) -> str:
-    """Describe the faults and changes of primary around a violation.
+def _describe_events(happened: Happened, *, moves: bool = True, held: bool = True, most: int | None = None) -> str:
+    """Describe the candidates for a violation. If there are not several, add the downtimes and changes of primary.
 
-    `told` lists faults that were already mentioned and are left out. `moves` says whether to include changes of primary, and `held` whether
-    to add how many entries the nodes had then.
+    `moves` says whether to include changes of primary, and `held` whether to add how many entries the nodes had then.
     """
+    candidates = _list_candidates(happened)
+    if len(candidates) > 1:
+        named = candidates[:most]
+        omitted = len(candidates) - len(named) + (0 if happened.episodes else happened.others)
+        more = f"; or {omitted} more (--details)" if omitted else ""
+        return f"{'; or '.join(named)}{more}"
     if happened.episodes:
-        return _describe_episodes(happened)
-    faults = [fault for fault in happened.faults if fault not in told]
+        return candidates[0] if happened.faults else f"no fault was active; before that came {candidates[0]}"
     changes = _list_primary_changes(happened) if moves else []
-    downtimes = _list_downtimes(happened, has_faults=bool(faults))
-    parts = [down.text() for down in downtimes[:MAX_LISTED]]
-    # Aim for `most` parts in all, but always name one fault.
-    named_faults = faults[: max(1, most - len(parts) - len(changes))]
-    parts += named_faults
+    downtimes = _list_downtimes(happened, has_faults=bool(candidates))
+    parts = [*(down.text() for down in downtimes[:MAX_LISTED]), *candidates]
     parts += [_describe_observed_change(change, held) for change in changes[:MAX_LISTED]]
     if parts:
-        other_faults = len(faults) + happened.others - len(named_faults)
-        if more := _count_omitted(other_faults, len(downtimes) - MAX_LISTED, len(changes) - MAX_LISTED):
+        if more := _count_omitted(happened.others, len(downtimes) - MAX_LISTED, len(changes) - MAX_LISTED):
             parts.append(f"and {more}")
         if remark := _explain_omitted_downtime(happened, downtimes):
             parts.append(remark)
-    # After naming a fault, the caller must not go on to say that none was active.
-    if told:
-        return "; ".join(parts)
     if happened.earlier:
         parts.append(f"no fault was active; the most recent one was the {happened.earlier}")
     return "; ".join(parts) or "no fault was active"

@@ -70,7 +70,8 @@ def describe_precision(results: Results) -> str:
     return (
         f"Down is the longest time in which clients asked and none was served, if it reached {resolution_s:.2g} s; ± is its precision, and "
         "(!) marks one over the limit. A new primary is timed from the injection to its first write, and a rejoin from the end of the "
-        "fault. Lost writes are assigned by when they were acknowledged; a row covers the time until the next fault."
+        "fault. A row covers the time until the next fault. Lost writes are counted under the likeliest fault that could act when they "
+        "disappeared; a range means that the reads leave several."
     )
 
 
@@ -124,7 +125,7 @@ def _align_within(cells: list[list[str]], max_name_chars: int) -> list[str]:
 
 def _rank(row: FaultCost) -> tuple[float, ...]:
     down_s = max((outage.down_s for outage in (row.writes, row.reads) if outage), default=0.0)
-    return row.lost or 0, row.too_long, len(row.not_rejoined), down_s, bool(row.new_primary), row.rejoined_s or 0.0
+    return row.lost or 0, row.too_long, row.maybe_lost, len(row.not_rejoined), down_s, bool(row.new_primary), row.rejoined_s or 0.0
 
 
 def _list_cells(results: Results, rows: Sequence[FaultCost], in_full: bool) -> list[list[str]]:
@@ -188,6 +189,9 @@ def _format_rejoin(row: FaultCost) -> str:
 def _format_loss(row: FaultCost) -> str:
     if row.lost is None:
         return NOTHING
+    if row.lost_in_doubt or row.maybe_lost:
+        bounds = f"{row.lost - row.lost_in_doubt:,} to {row.lost + row.maybe_lost:,}"
+        return f"{bounds}, likely {row.lost:,}" if row.lost else bounds
     return f"{row.lost:,}, over {_round_up(row.lost_over_s)} s" if row.lost_over_s else f"{row.lost:,}"
 
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from splitbrain.harness.check.differing_replicas import describe_differing_replicas
-from splitbrain.harness.check.final_state import may_only_be_late
+from splitbrain.harness.check.final_state import find_diverged_nodes, may_only_be_late
 from splitbrain.harness.check.final_wait import describe_final_wait, has_waited_in_vain
 from splitbrain.harness.check.idle_faults import describe_idle_fault
 from splitbrain.harness.check.inside import describe_what_held
@@ -207,6 +207,8 @@ def _describe_lagging_replicas(results: Results, can_catch_up: bool) -> Iterator
         is_explained_below = bool(difference)
         meaning = [HARMLESS_WAIT] if is_valid and not is_explained_below else []
         yield "final wait", [*describe_final_wait(results.final_reads), *meaning]
+    if diverged := find_diverged_nodes(results.at_end):
+        yield "replicas", f"{' and '.join(diverged)} have diverged: each has data that the other lacks"
     if may_only_be_late(results.at_end) and can_catch_up:
         option = name_wait_option(results)
         advice = f": a longer {option} would show that" if option else ""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import textwrap
 from collections import Counter
 from collections.abc import Callable, Sequence
-from math import inf
 from typing import NamedTuple
 
 from splitbrain.harness.check.final_state import ON_NO_NODE, describe_complete_data, describe_losses, may_only_be_late
@@ -13,7 +12,7 @@ from splitbrain.harness.check.final_wait import get_expired_limit_s
 from splitbrain.harness.check.inside import INSIDE_TYPES
 from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Anomaly, Loss, Reason
+from splitbrain.harness.core.verdict import Anomaly, Reason
 from splitbrain.harness.report.cause import LOCK_ANOMALY_PREFIX, needs_no_fault
 from splitbrain.harness.report.crashes import CRASH
 from splitbrain.harness.report.fault_costs import describe_occasion
@@ -30,8 +29,6 @@ STALE_READ_TYPES = frozenset({"stale-read", "nonlinearizable"})  # types about s
 # These types break no consistency model. They come after all others, in this order.
 RECOVERY_TYPES = ("not-recovered", "replicas-differ", "outage-too-long", "majority-outage")
 MAX_HEADLINE_FAULTS = 2  # more overlapping ones could only be counted, which would say nothing
-LOSS_MARGIN_S = 2.0  # how long before or after a fault the last lost write may have been acknowledged
-RIVAL_MARGIN_S = 0.5  # a fault that began this soon after it may have destroyed it too
 COUNTED_WRITES = ("adds", "appends")  # values of `AtEnd.of` whose items are one write each
 
 
@@ -116,28 +113,10 @@ def find_losing_fault(results: Results) -> FaultCost | None:
     row = next((row for row in results.availability if row.lost == losses[0].on_no_node), None)
     if row is None or not 0 < len(row.ops) <= MAX_HEADLINE_FAULTS:
         return None
-    if any(_has_rival(loss, row, results.availability) for loss in losses[0].lost):
+    if any(loss.may_need_no_fault for loss in losses[0].lost):
         return None
-    return row if all(_coincides(loss, row) for loss in losses[0].lost) else None
-
-
-def _has_rival(loss: Loss, row: FaultCost, rows: Sequence[FaultCost]) -> bool:
-    """Return whether no read dates a loss among many faults, and another than `row` was as close to its last acknowledgement."""
-    if not loss.occasions:
-        return False
-    last_s = loss.acknowledged_s[1]
-    others = (other for other in rows if other is not row and other.ops)
-    return any(other.from_s - RIVAL_MARGIN_S <= last_s <= (inf if other.to_s is None else other.to_s) for other in others)
-
-
-def _coincides(loss: Loss, row: FaultCost) -> bool:
-    """Return whether a loss can be dated to a fault. The table also counts one that merely came later."""
-    begin_s = row.from_s - LOSS_MARGIN_S
-    end_s = inf if row.to_s is None else row.to_s + (row.rejoined_s or 0.0) + LOSS_MARGIN_S
-    if begin_s <= loss.acknowledged_s[1] <= end_s:
-        return True
-    last_seen_s, missing_s = loss.between_s
-    return begin_s <= last_seen_s and missing_s <= end_s
+    candidates = {injection for loss in losses[0].lost for injection in loss.candidates or ()}
+    return row if candidates == set(row.ops) else None
 
 
 def describe_kept_data(results: Results) -> list[str]:

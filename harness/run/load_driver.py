@@ -65,6 +65,7 @@ from splitbrain.harness.run.rejoin_watcher import RejoinWatcher, probe_node
 from splitbrain.harness.run.settling import MIN_SETTLE_S, PendingFailovers, Settling
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.run.stalls import watch_stalls
+from splitbrain.harness.run.write_sampler import WritePool, WriteSampler, can_sample
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.files import write_schedule
 from splitbrain.harness.store.journal import Journal
@@ -120,6 +121,9 @@ class LoadDriver:
         events.listeners.append(self.rejoins.on_event)
         self.progress = ProgressWatcher(running, self.active_faults, self.primaries, workload.read_only, events.now)
         self.pending_failovers = PendingFailovers(setup.failover_s)
+        pool = WritePool(self.sparse_prefix, self.target.passive_reads)
+        self.sampler = WriteSampler(pool, self._make_sampling_workers, events, self.plan.op_timeout)
+        self.is_sampling = False
         self.follower = NodeFollower(running, events, self._follow_nodes)
         events.listeners.insert(0, self.follower.on_event)  # first, so that the live view knows the name of a new node
         self.fault_workers: dict[Thread, Any] = {}
@@ -307,6 +311,24 @@ class LoadDriver:
         for client in self.clients:  # the few retries of the final reads must cover a longer time
             client.max_backoff_s = BACK_OFF_MAX_S
 
+    @contextlib.contextmanager
+    def _sample_writes(self) -> Iterator[None]:
+        """Sample the writes after each fault, unless more requests would disturb the messages or system calls that the run counts."""
+        is_counted = self.target.network is not None or bool(self.driver.recorded_calls)
+        self.is_sampling = can_sample(self.workload) and self._may_probe() and not is_counted
+        sampling = asyncio.create_task(self.sampler.watch(self.rejoins.is_waiting))
+        try:
+            yield
+        finally:
+            sampling.cancel()
+
+    def _make_sampling_workers(self) -> list[ClientWorker]:
+        def open_client(node: str) -> Any:
+            return self.setup.client(self.access(node)._replace(session={}))
+
+        nodes = [] if self.is_paused else self.serving
+        return [ClientWorker(self.workload, open_client, node, is_blocking(self.target.client_class())) for node in nodes]
+
     def _note_client_activity(self, node: str) -> None:
         """Tell the fault backend that a client of this node is about to act."""
         self.plane.bind_client(self.routes.make_access(node).site, node)
@@ -347,7 +369,7 @@ class LoadDriver:
         # Normally the load is endless, and `shortest_any` ends it with the faults. A fixed load has its own time limit and
         # ends first, which must not cut the heal short.
         load_and_faults = faults if load is None else (gen.any_of if self.fixed_load else gen.shortest_any)(load, faults)
-        with self._mark_load(), self._play_episodes(interpreter, end_ns):
+        with self._mark_load(), self._sample_writes(), self._play_episodes(interpreter, end_ns):
             await interpreter.run(load_and_faults, limit_s, self.stop_load)
         fault_phase_timer.cancel()
         disk_sync.cancel()
@@ -441,6 +463,8 @@ class LoadDriver:
         if self.failures is not None:
             self.failures.observe(op)
         self.final.observe(op)
+        if self.is_sampling:
+            self.sampler.pool.observe(op)
         self.progress.observe(op)
         if self.player is not None:
             self.player.observe(op)
@@ -453,6 +477,7 @@ class LoadDriver:
             self.pending_failovers.note_lifted(lifted)
             if self._may_probe():
                 self.rejoins.begin(lifted)
+                self.sampler.request()
         # The main nemesis thread records only the final heal and the wait for recovery.
         if op.process == NEMESIS and op.type == INVOKE:
             self._enter_phase("recover" if is_recovery(op) else "heal")

@@ -89,6 +89,7 @@ class Mariadb(SqlDatabase):
     ports: ClassVar[Mapping[str, int]] = {"client": PORT}
     url_schemes: ClassVar[Sequence[str]] = ("mariadb", "mysql")
     failover_s: ClassVar[float] = 3.0  # until the other members of a Galera cluster continue; a single server is back sooner
+    passive_reads: bool = True
     settle_s: float = 2.0
 
     usual_settings: ClassVar[Mapping[str, Any]] = {

@@ -76,6 +76,7 @@ class Mongodb(Database):
     ports: ClassVar[Mapping[str, int]] = {"client": PORT}
     url_schemes = ("mongodb", "mongodb+srv")
     failover_s: ClassVar[float] = start.ELECTION_TIMEOUT_MS / 1000 + 1
+    passive_reads: bool = True
     settle_s: float = 2.0
 
     load_library = staticmethod(load_library)

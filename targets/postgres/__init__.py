@@ -80,6 +80,7 @@ class Postgres(SqlDatabase):
     ports: ClassVar[Mapping[str, int]] = {"client": PORT}
     url_schemes: ClassVar[Sequence[str]] = ("postgresql", "postgres")
     failover_s: ClassVar[float] = 1.0  # there is no failover; this is how soon a server is back after a kill
+    passive_reads: bool = True
     settle_s: float = 1.0
 
     usual_settings: ClassVar[Mapping[str, Any]] = {"isolation": "read-committed"}

@@ -101,6 +101,7 @@ class Redis(Database):
     ports: ClassVar[Mapping[str, int]] = {"client": topology.PORT, "sentinel": topology.SENTINEL_PORT}
     url_schemes: ClassVar[Sequence[str]] = ("redis", "rediss", "valkey", "valkeys")
     failover_s: ClassVar[float] = 3.0
+    passive_reads: bool = True
     settle_s: float = 5.0
     promises: ClassVar[Sequence[Promise]] = PROMISES
 

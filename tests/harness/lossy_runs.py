@@ -40,7 +40,7 @@ def make_lossy_history(*faults):
 
 
 def check_lossy_history(history, *events):
-    context = CheckContext("linearizable", nodes=NODES, phases=[Phase("final", 39 * S, 50 * S)], is_run=True)
+    context = CheckContext("linearizable", nodes=NODES, phases=[Phase("final", 39 * S, 50 * S)], is_run=True, events=events)
     results = combine_verdicts("store/x", {"set-full": SetFull().check(history, context)}, "linearizable", [])
     results.coverage = {"faults": {}}
     annotate_causes(history, [{"time": 0, "event": "nodes", "nodes": NODES}, *events], NODES, results)

@@ -103,7 +103,8 @@ def test_downtimes_scale_to_thousands_of_faults():
 def test_kill_of_the_primary_is_named_before_an_earlier_kill_of_a_replica(tmp_path, capsys):
     run = build_lossy_set().primaries((1, ["n1"])).fault("kill", "n3", 24, 26).fault("kill", "n1", 28, 30).write(tmp_path / "run")
     verdict = run_cli(capsys, "check", run)[1]
-    assert "disappeared: kill of n1 (28.0 to 30.0 s; n1 was the primary)" in get_verdict_line(verdict, "likely cause")
+    cause = get_verdict_line(verdict, "likely cause")
+    assert "kill of n1 (28.0 to 30.0 s; n1 was the primary)" in cause.partition("kill of n3")[0]
     assert "around that time" in get_verdict_line(verdict, "next step")
 
 

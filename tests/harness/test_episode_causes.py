@@ -45,32 +45,31 @@ def list_faults(has_episodes):
 
 
 def test_the_episode_of_the_acknowledgement_is_named_with_its_earlier_faults_and_not_as_certain():
-    assert find_cause([50], list_faults(True)) == [
-        "when the lost write was acknowledged (at 5.0 s): the episode handover (4.0 to 5.5 s): n2 paused, then n1 killed",
-        "no read rules out the 10 later faults; `splitbrain shrink` tests which faults matter",
-    ]
+    (cause,) = find_cause([50], list_faults(True))
+    assert "disappeared: the episode handover (4.0 to 5.5 s): n2 paused, then n1 killed; or " in cause
+    assert all(f"blackout{number}" in cause for number in range(10)) and "`splitbrain shrink store/x`" in cause
 
 
-def test_later_crashes_of_all_nodes_are_not_blamed_without_episodes_either():
-    cause, doubt = find_cause([50], list_faults(False))
-    assert "kill of n1 (5.0 to 5.5 s)" in cause and "all 3 nodes" not in cause and "10 later faults" in doubt
+def test_later_crashes_of_all_nodes_do_not_come_first_without_episodes_either():
+    (cause,) = find_cause([50], list_faults(False))
+    assert "disappeared: kill of n1 (5.0 to 5.5 s); or " in cause
 
 
 def test_separate_occasions_are_told_apart():
-    cause, others = find_cause([50, 118, 119, 120], list_faults(True))
-    assert cause.startswith("when 3 of the 4 lost writes were acknowledged (at 12.0 s): the episode blackout2 ")
-    assert others.startswith("the others coincided with handover; ")
+    cause, other = find_cause([50, 118, 119, 120], list_faults(True))
+    assert "3 writes disappeared: the episode blackout2 " in cause
+    assert "1 more write disappeared: the episode handover " in other
 
 
 def test_a_loss_between_episodes_is_not_said_to_be_in_one():
-    assert "no fault was active; before that came the episode handover" in find_cause([65], list_faults(True))[0]
+    assert "disappeared: perhaps no fault" in find_cause([70], list_faults(True))[0]
 
 
 def test_no_fault_is_singled_out_if_a_violation_spans_many_episodes():
     episodes = [Episode(name, 1.0, 2.0, ["n1 paused"]) for name in ("one", "two", "three")]
     example = Example("stale-read", (1.0, 9.0), happened=Happened(faults=["pause of n1"], episodes=episodes), during={"pause": 3}, of=3)
     (cause,) = dict(describe_cause(Results(1, "", False, example=example)))[CAUSE_LABEL]
-    assert "any of 3 episodes, from one to three" in cause and "pause" not in cause
+    assert all(name in cause for name in ("episode one", "or two", "or three"))
 
 
 def list_blamed_episodes(outcome, *reads):
@@ -93,13 +92,13 @@ def test_a_failed_write_that_took_effect_is_blamed_on_its_own_episode_and_not_on
 
 
 def test_a_correct_read_does_not_clear_the_episodes_since_the_write():
-    assert list_blamed_episodes("ok", 1, None) == ["handover", "blackout0", "blackout1", "blackout2"]
+    assert list_blamed_episodes("ok", 1, None) == ["blackout2", "blackout0", "blackout1", "handover"]
 
 
 def test_a_write_that_was_read_much_later_is_not_blamed_on_the_episode_of_its_acknowledgement():
     read = [(25.02, 800, "invoke", "read", None, "n1"), (25.03, 800, "ok", "read", list(range(251)), "n1")]
     cause = " ".join(find_cause([50], list_faults(True), read))
-    assert "the episode blackout9" in cause and "handover" not in cause
+    assert "blackout9" in cause and "handover" not in cause
 
 
 def test_a_fault_that_was_not_verified_is_no_part_of_its_episode():

@@ -53,7 +53,9 @@ def test_the_gap_of_an_item_is_from_its_last_read_to_the_first_that_misses_it(se
     having = [read for read in reads if "a" in read.items]
     until = max([1, *(read.ret for read in having)])
     after = [read for read in reads if read.call > until]
-    assert found == ([Gap(1, max(having, key=lambda read: read.ret).call if having else 0, after[0].ret)] if after else [])
+    assert [gap[:3] for gap in found] == (
+        [(1, max(having, key=lambda read: read.ret).call if having else 0, after[0].ret)] if after else []
+    )
 
 
 def test_summary_shows_what_was_lost_and_what_happened_then():
@@ -70,8 +72,8 @@ def test_summary_shows_what_was_lost_and_what_happened_then():
         "all 150 lost writes were acknowledged to clients of n1 between 5.0 s and 19.9 s; still readable at 21.0 s, found missing at 25.0 s"
     )
     assert parts["likely cause"].splitlines() == [
-        "the writes were all acknowledged during the partition between n1 and {n2, n3} (4.9 to 20.5 s)",
-        "around the time the writes disappeared: kill of n1 (22.0 to 24.0 s); the primary changed from n1 to n2 (observed at 23 s)",
+        "around the time the writes disappeared: partition between n1 and {n2, n3} (4.9 to 20.5 s); or kill of n1 (22.0 to 24.0 s); "
+        "`splitbrain shrink store/x` decides"
     ]
 
 
@@ -160,12 +162,12 @@ def test_primary_changes_are_described(before, now, told):
 
 def test_entry_counts_locate_loss_if_no_read_does():
     """A database restarts empty. The final reads alone do not show which of two restarts lost the data."""
-    ops = [(at / 10, at, "add", at, at) for at in range(200)] + [(40 + n, 900 + n, "read", None, [199]) for n in range(3)]
+    ops = [(at / 10, at, "add", at, at) for at in range(200)] + [(40 + n, 900 + n, "read", None, list(range(160, 200))) for n in range(3)]
     lines = [
         (t + later, p, type_, f, a if type_ == "invoke" else b) for t, p, f, a, b in ops for type_, later in (("invoke", 0), ("ok", 0.01))
     ]
     for number, at in enumerate((8, 16)):
-        lines += [(at, f"nemesis:{number}", "invoke", "restart", {}), (at + 0.5, f"nemesis:{number}", "ok", "restart", {"nodes": ["n1"]})]
+        lines += [(at, f"nemesis:{number}", "invoke", "restart", {}), (at + 0.5, f"nemesis:{number}", "ok", "restart", {"nodes": NODES})]
     lines.sort(key=lambda line: line[0])
     nodes = {900: "n1", 901: "n2", 902: "n3"}
     history = History([Op(i, round(t * S), p, type_, f, v, node=nodes.get(p, "n1")) for i, (t, p, type_, f, v) in enumerate(lines)])
@@ -174,12 +176,12 @@ def test_entry_counts_locate_loss_if_no_read_does():
     results.coverage, events = {"faults": {}}, [{"event": "nodes", "time": 0, "nodes": NODES}]
     annotate_causes(history, events, NODES, results)
     (loss,) = results.at_end[0].lost
-    assert not loss.seen and loss.happened.faults == ["restart of n1 (8.0 to 8.5 s)", "restart of n1 (16.0 to 16.5 s)"]
+    assert not loss.seen and loss.happened.faults == ["restart of n1, n2, n3 (16.0 to 16.5 s)", "restart of n1, n2, n3 (8.0 to 8.5 s)"]
     shrank = [("n1", (15.8, 16.9), 79, 0), ("n2", (16.7, 17.0), 79, 2), ("n1", (7.9, 8.4), 20, 0), ("n3", (41.0, 42.0), 99, 0)]
     names = ("node", "between_s", "before", "after")
     results.convergence = {"shrank": [dict(zip(names, one)) for one in shrank]}
     annotate_causes(history, events, NODES, results)
-    assert loss.happened.faults == ["restart of n1 (8.0 to 8.5 s)", "restart of n1 (16.0 to 16.5 s)"]
+    assert loss.happened.faults == ["restart of n1, n2, n3 (16.0 to 16.5 s)", "restart of n1, n2, n3 (8.0 to 8.5 s)"]
     assert dict(build_summary_parts(results))["timeline"].splitlines()[1] == (
         "n1 dropped from 20 to 0 entries between 7.9 s and 8.4 s; n1 dropped from 79 to 0 entries between 15.8 s and 17.0 s, "
         "and n2 lost entries too"
@@ -196,5 +198,5 @@ def test_a_fault_on_the_losing_node_just_before_the_lost_writes_is_named(node, p
     annotate_causes(history, [{"time": 0, "event": "nodes", "nodes": NODES}], NODES, results, tmp_path)
     parts = dict(describe_cause(results))
     assert "kill of n1" in parts["likely cause"][0]
-    assert ("150 lost writes were acknowledged: pause of n1 (3.0 to 4.5 s)" in parts["likely cause"][-1]) is is_named
+    assert ("pause of n1 (3.0 to 4.5 s)" in parts["timeline"][-1]) is is_named
     assert parts["node logs"][0] == ('n1 at 4.6 s: "batching writes"' if is_named else 'n2 at 23.0 s: "peer n1 is down"')

@@ -61,23 +61,21 @@ def make_changes(count):
 
 
 @pytest.mark.parametrize(
-    ("happened", "told", "text"),
+    ("happened", "text"),
     [
-        (Happened(), [], "no fault was active"),
-        (Happened(earlier="kill"), [], "no fault was active; the most recent one was the kill"),
-        (Happened(faults=["kill"]), ["kill"], ""),
-        (Happened(faults=["a", "b", "c", "d", "e"], others=2), [], "a; b; c; d; and 3 more faults"),
-        (Happened(faults=["kill"], lost_last=False), [], "kill; later writes survived the outage of all nodes"),
+        (Happened(), "no fault was active"),
+        (Happened(earlier="kill"), "no fault was active; the most recent one was the kill"),
+        (Happened(faults=["a", "b", "c", "d", "e"]), "a; or b; or c; or d; or e"),
+        (Happened(faults=["kill"], lost_last=False), "kill; later writes survived the outage of all nodes"),
         (
-            Happened(faults=["a", "b"], primaries=make_changes(4)),
-            [],
+            Happened(faults=["a"], primaries=make_changes(4)),
             "a; the primary changed from n1 to n2 (observed at 1 s); the primary changed from n2 to n3 (observed at 2 s); "
-            "and 1 more fault, 2 more changes of primary",
+            "and 2 more changes of primary",
         ),
     ],
 )
-def test_events_are_listed_or_counted(happened, told, text):
-    assert _describe_events(happened, told=told) == text
+def test_events_are_listed_or_counted(happened, text):
+    assert _describe_events(happened) == text
 
 
 def make_fault(exercised=0, **facts):

@@ -50,7 +50,7 @@ def test_headline_blames_no_fault_without_evidence(tmp_path, doubt):
         case "part of the losses":
             row.lost = 9
         case "much later":
-            counts.lost[0].acknowledged_s = (24.0, 25.0)
+            counts.lost[0].candidates = []
         case "no fault":
             row.ops = []
     parts = dict(make_report(results).list_brief_parts())

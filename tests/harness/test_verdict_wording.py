@@ -194,7 +194,7 @@ def test_occasions_of_loss_are_not_counted_like_lost_writes(during_kill, cause):
     moments = [Happened(faults=["kill of n1"], kinds=["kill"]) if number < during_kill else Happened() for number in range(3)]
     at_end = AtEnd("adds", 100, 30, nodes=["n1"], lost=[Loss(10, (1, 2), (3, 4), happened=each) for each in moments])
     parts = summarize(Anomaly("lost-write", "m"), at_end=[at_end], example=Example("lost-write", (3, 4)), coverage={"faults": {}})
-    assert parts["likely cause"].splitlines()[0] == cause
+    assert parts["likely cause"].splitlines()[-1] == cause
 
 
 def test_run_that_may_still_be_running_is_not_just_said_to_be_killed(tmp_path, capsys):
@@ -212,7 +212,7 @@ def test_cause_of_one_drop_is_not_given_for_all():
     drops = [Shrank((second, second + 1), {"n1": (9, 0)}) for second in range(4)]
     loss = Loss(30, (1, 2), (3, 4), shrank=drops, happened=Happened(earlier="restart of n1"))
     parts = summarize(Anomaly("lost-write", "m"), at_end=[AtEnd("adds", 100, 30, nodes=["n1"], lost=[loss])], coverage={"faults": {}})
-    assert parts["likely cause"].startswith("around the largest of 4 drops in entries: no fault was active")
+    assert parts["timeline"].endswith("and 2 more times") and "drop" not in parts["likely cause"]
 
 
 def build_maelstrom_tested(api, timing="maelstrom", **fields):

@@ -1,0 +1,214 @@
+"""Gives a run's lost writes their windows (windows.py), and groups those that disappeared together.
+
+Each lost write has a window of its own, but most are wide, since few writes are read twice. A *series* consists of lost writes that were
+acknowledged in a row. Its *anchor* is the write that was missed first and, among those, known to be well last. The anchor's window stands
+for all writes of the series that its likeliest candidate can have destroyed too, and the rest get another anchor. So the candidates of
+each loss include the fault that destroyed at least one of its writes.
+
+Example: all writes up to 20 s are lost. A sample shows one of them at 18 s, and misses it at 23 s. A kill at 20 s is then the only
+candidate, for all of them, although most were acknowledged during earlier partitions and read only at the end.
+"""
+
+from __future__ import annotations
+
+import logging
+from bisect import bisect_left, bisect_right
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from math import inf
+from typing import NamedTuple
+
+import msgspec
+
+from splitbrain.harness.check.causes import read_run_faults
+from splitbrain.harness.check.losses import Gap, group_into_losses, is_first_write, make_loss, split_into_series
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.windows import Suspect, list_suspects, select_candidates
+from splitbrain.harness.core.verdict import Loss
+from splitbrain.harness.core.write_samples import SAMPLE_EVENT, WriteSample
+from splitbrain.harness.history.history import History
+
+log = logging.getLogger(__name__)
+STRICT_MODELS = ("linearizable", "strict-serializable")
+LAG_NS = 1_000_000_000  # what a single node says may be this much out of date
+IN_FLIGHT_NS = 500_000_000  # writes this close to an injection were in flight, or not yet replicated
+MIN_SCATTERED_SERIES, MIN_INTERRUPTED_SHARE = 4, 0.75
+
+
+class Dated(NamedTuple):
+    """A lost write with its window, in ns. It was last `shown` by its acknowledgement or a read, so all was well at `well`."""
+
+    gap: Gap
+    acknowledged: int
+    shown: int
+    well: int
+    missed: int
+
+
+class _Group(NamedTuple):
+    anchor: Dated
+    writes: list[Dated]
+    candidates: tuple[int, ...]
+    may_need_no_fault: bool
+
+
+def find_losses(gaps: Iterable[Gap], history: History, context: CheckContext, kept: Sequence[int] | None = None) -> list[Loss]:
+    """Group lost writes into losses, the largest first. In a run each has its candidates. See `split_into_series` for `kept`."""
+    gaps = list(gaps)
+    if gaps and context.is_run:
+        try:
+            return _Dating(history, context).find_losses(gaps, kept)
+        except Exception:  # a damaged event must not cost the verdict; the losses then blame no fault
+            log.exception("the lost writes could not be related to the faults")
+    return group_into_losses(gaps, history)
+
+
+class _Dating:
+    """The evidence of one run."""
+
+    def __init__(self, history: History, context: CheckContext) -> None:
+        self.history, self.outline = history, history.outline
+        self.faults = read_run_faults(history, context.events, context.nodes)
+        self.suspects = list_suspects(self.faults, context.events)
+        self.injections = sorted(suspect.fault.start for suspect in self.suspects)
+        self.is_strict = context.expected in STRICT_MODELS
+        self.final_start = min((phase.start for phase in context.phases if phase.name == "final"), default=inf)
+        self.samples: dict[int, list[WriteSample]] = {}  # by the acknowledgement of each write in them
+        self._is_calm: dict[int, bool] = {}  # by the position of a read
+        for event in context.events:
+            if event["event"] == SAMPLE_EVENT:
+                sample = msgspec.convert(event, WriteSample)
+                for index in (*sample.present, *sample.missing):
+                    self.samples.setdefault(index, []).append(sample)
+
+    def find_losses(self, gaps: Sequence[Gap], kept: Sequence[int] | None) -> list[Loss]:
+        """Return one loss for each list of candidates."""
+        all_series = [list(map(self._date, series)) for series in split_into_series(gaps, self.history, kept)]
+        if self._are_scattered(all_series):
+            groups = list(self._group([write for series in all_series for write in series], is_series=False))
+        else:
+            groups = [group for series in all_series for group in self._group(series, is_series=True)]
+        alike: dict[object, list[_Group]] = {}
+        for group in groups:
+            alike.setdefault((group.candidates or self._count_injections(group.anchor.well), group.may_need_no_fault), []).append(group)
+        return sorted(map(self._make_loss, alike.values()), key=lambda loss: -loss.count)
+
+    def _get_time(self, position: int) -> int:
+        return int(self.outline.time[position])
+
+    def _count_injections(self, time: int) -> int:
+        return bisect_right(self.injections, time)
+
+    def _list_nodes(self, writes: Iterable[Dated]) -> set[str]:
+        return {self.outline.names[self.outline.node[write.gap.acknowledged]] or "" for write in writes}
+
+    def _date(self, gap: Gap) -> Dated:
+        """Return a write's window, from the history's reads and the samples."""
+        shown = self._get_time(gap.there)
+        well = shown - LAG_NS
+        samples = self.samples.get(gap.acknowledged, [])
+        for sample in samples:
+            if gap.acknowledged in sample.present:
+                shown = max(shown, sample.began)
+                well = max(well, sample.began if sample.is_complete else sample.began - LAG_NS)
+        # Where reads may be stale, the write may be on the node that did not answer.
+        misses = [sample.ended for sample in samples if sample.began > shown and (sample.is_complete or self.is_strict)]
+        return Dated(gap, self._get_time(gap.acknowledged), shown, well, min([self._find_miss(gap, shown), *misses]))
+
+    def _find_miss(self, gap: Gap, shown: int) -> int:
+        """Return when a read of the history first missed a write, and was not merely stale."""
+        earliest = max(shown, self._get_time(gap.acknowledged)) if self.is_strict else self.final_start
+        first = bisect_left(gap.reads, earliest, lo=gap.first_miss, key=lambda read: self._get_time(read.call))
+        for position in range(first, len(gap.reads)):
+            if not self._may_be_stale(gap.reads[position].call, gap):
+                return self._get_time(gap.reads[position].ret)
+        return max(shown, self._get_time(gap.reads[-1].ret))
+
+    def _may_be_stale(self, read: int, gap: Gap) -> bool:
+        """Return whether the write may not have reached the node of a read yet."""
+        time, nodes = self._get_time(read), self.outline.node
+        if time >= self.final_start:
+            return False
+        if time < self._get_time(gap.acknowledged) + LAG_NS:
+            return True
+        if read not in self._is_calm:
+            self._is_calm[read] = not any(suspect.can_act(time - LAG_NS, time) for suspect in self.suspects)
+        return not self._is_calm[read] and nodes[read] not in (nodes[gap.acknowledged], nodes[gap.there])
+
+    def _list_at_end(self, series: Sequence[Dated], suspects: Sequence[Suspect]) -> list[Suspect]:
+        """Return the faults with which a series ended. The sparser its writes are, the less exactly its end is known."""
+        last = series[-1].acknowledged
+        spacing = (last - series[0].acknowledged) // len(series)
+        return [suspect for suspect in suspects if suspect.can_act(last, last + IN_FLIGHT_NS + 2 * spacing)]
+
+    def _list_at_onset(self, series: Sequence[Dated]) -> list[Suspect]:
+        """Return the faults that interrupted the acknowledging nodes just when a series began."""
+        if is_first_write(series[0].gap.acknowledged, self.history):
+            return []
+        near = [suspect for suspect in self.suspects if abs(series[0].acknowledged - suspect.fault.start) <= IN_FLIGHT_NS]
+        return [suspect for suspect in near if suspect.interrupts(self._list_nodes(series))]
+
+    def _are_scattered(self, all_series: Sequence[Sequence[Dated]]) -> bool:
+        """Return whether there are many series that have nothing to do with the faults of their time. One later fault does that."""
+        interrupted = sum(
+            any(suspect.interrupts(self._list_nodes(series)) for suspect in self._list_at_end(series, self.suspects))
+            for series in all_series
+        )
+        return len(all_series) >= MIN_SCATTERED_SERIES and interrupted < MIN_INTERRUPTED_SHARE * len(all_series)
+
+    def _group(self, writes: list[Dated], is_series: bool) -> Iterator[_Group]:
+        """Divide writes, which are in order of acknowledgement, among anchors."""
+        nodes, last = self._list_nodes(writes), writes[-1].acknowledged
+        at_onset = _collect_ids(self._list_at_onset(writes) if is_series else ())
+        # A fault still acts while the losses that began with it go on, as when nobody tells a primary that it was replaced.
+        suspects = [each._replace(until=max(each.until, last)) if each.fault.invoked in at_onset else each for each in self.suspects]
+        at_end = _collect_ids(self._list_at_end(writes, suspects) if is_series else ())
+        just_before = _collect_ids(each for each in suspects if is_series and each.can_act(last - LAG_NS, last))
+        while writes:
+            anchor = min(writes, key=lambda write: (self._count_injections(write.missed), -write.well))
+            candidates = self._select_candidates(suspects, anchor, nodes)
+            candidates.sort(key=lambda each: [each.fault.invoked not in sign for sign in (at_end, at_onset, at_end | just_before)])
+            until = min(candidates[0].until, anchor.missed) if candidates else anchor.missed
+            members = [write for write in writes if write is anchor or write.well <= anchor.well or write.shown <= until]
+            may_need_no_fault = is_series and not self._needs_fault(members, candidates)
+            candidates += [each for each in suspects if each not in candidates and _may_have_erased(each, members)]
+            yield _Group(anchor, members, tuple(each.fault.invoked for each in candidates), may_need_no_fault)
+            taken = set(map(id, members))
+            writes = [write for write in writes if id(write) not in taken]
+
+    def _needs_fault(self, writes: Sequence[Dated], candidates: Sequence[Suspect]) -> bool:
+        """Return whether a later read showed one of the writes, or a candidate met them. Else they may never have been stored."""
+        if any(write.shown > write.acknowledged + LAG_NS for write in writes):
+            return True
+        return any(each.fault.start <= writes[-1].acknowledged for each in candidates) or bool(self._list_at_end(writes, candidates))
+
+    def _select_candidates(self, suspects: Sequence[Suspect], write: Dated, nodes: Collection[str]) -> list[Suspect]:
+        return [each for each in select_candidates(suspects, write.well, write.missed, nodes) if self._can_reach(each, write)]
+
+    def _can_reach(self, suspect: Suspect, write: Dated) -> bool:
+        """Return False for a later fault on a few replicas, if the primary stayed: that cannot take a write from every node."""
+        start = suspect.fault.start
+        if start <= write.acknowledged or not suspect.primaries or not suspect.spares((), self.faults.node_count):
+            return True
+        return any(start < term.start <= write.missed for term in self.faults.terms)
+
+    def _make_loss(self, groups: Sequence[_Group]) -> Loss:
+        largest = max(groups, key=lambda group: len(group.writes))
+        shown = largest.anchor.shown
+        missed = min(write.missed for write in largest.writes if write.missed >= shown)
+        loss = make_loss([write.gap for group in groups for write in group.writes], self.history)
+        loss.between_s = (round(shown / 1e9, 3), round(missed / 1e9, 3))
+        loss.ops[2:] = [max(0, int(self.outline.time.searchsorted(time, side="right")) - 1) for time in (shown, missed)]
+        loss.seen = all(write.shown > self._get_time(loss.ops[1]) for group in groups for write in group.writes)
+        loss.candidates, loss.may_need_no_fault = list(largest.candidates), largest.may_need_no_fault
+        return loss
+
+
+def _may_have_erased(suspect: Suspect, writes: Sequence[Dated]) -> bool:
+    """Return whether a fault took all nodes down amid these writes, and no read showed an earlier one afterwards."""
+    if not suspect.took_all_down or not writes[0].acknowledged < suspect.fault.start < writes[-1].acknowledged:
+        return False
+    return all(write.well <= suspect.until for write in writes if write.acknowledged < suspect.fault.start)
+
+
+def _collect_ids(suspects: Iterable[Suspect]) -> set[int]:
+    return {suspect.fault.invoked for suspect in suspects}

@@ -1,0 +1,22 @@
+"""What the reads after a fault found, as a run's events store it."""
+
+from __future__ import annotations
+
+import msgspec
+
+SAMPLE_EVENT = "writes-sampled"
+
+
+class WriteSample(msgspec.Struct):
+    """One round of sampling reads. A write is given by the index of its acknowledgement, and times are in ns.
+
+    present      the writes that all answering nodes showed
+    missing      those that none of them showed
+    is_complete  every node answered
+    """
+
+    began: int
+    ended: int
+    present: list[int]
+    missing: list[int]
+    is_complete: bool
