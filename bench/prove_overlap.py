@@ -104,7 +104,7 @@ class Harnesses:
 
     def _inject_repeatedly(self, number: int) -> None:
         rng = random.Random(f"{self.seed} {number}")
-        kinds = [kind for kind in list_registered("faults") if kind not in DAMAGING_FAULTS | REFUSED_FAULTS | {"command"}]
+        kinds = [kind for kind in list_registered("faults") if kind not in DAMAGING_FAULTS | REFUSED_FAULTS | {"command", "maintenance"}]
         while time.monotonic() < self.until:
             kind = rng.choice([*kinds, "damage", rng.choice(sorted(REFUSED_FAULTS))])
             if kind == "damage":

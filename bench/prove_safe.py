@@ -25,7 +25,7 @@ from splitbrain.harness.core.registry import list_registered
 
 RUNS, PARALLEL_RUNS, LIMIT_S = 100, 2, 6
 DEADLINE_S = 1 + LIMIT_S + 4 + 180  # healthy phase + faults + settling + setup, final reads and checks on a loaded machine
-UNSURVIVABLE_FAULTS = {"bit_flip", "chunks", "truncate", "upgrade", "membership", "dns", "command", "delete"}
+UNSURVIVABLE_FAULTS = {"bit_flip", "chunks", "truncate", "upgrade", "membership", "dns", "command", "delete", "maintenance"}
 PATTERNS_ON = "-o mode=lww -o r=2 -o w=2 -o read_repair=blocking -o hints=true -o repair=0.7 -o compaction=0.5"
 SHOP = "a shop"
 SAFE_SETTINGS = {

@@ -21,6 +21,7 @@ from typing import Any, ClassVar, cast
 from splitbrain.harness.core.errors import Definite, Indefinite, summarize_error
 from splitbrain.harness.core.node_roles import list_data_nodes
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, UndoEvidence
@@ -38,6 +39,7 @@ class Maintenance(Fault):
     name: ClassVar[str] = "maintenance"
     effect: ClassVar[str] = "maintenance"
     consequences: ClassVar = (Consequence.UNKNOWN,)  # a compaction, for example, discards the history of the owner's keys too
+    provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "one of the target's actions starts, such as a snapshot or a transfer of leadership"
     options: ClassVar = {"action": Option("", "the name of the action; by default they take turns")}
 

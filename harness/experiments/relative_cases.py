@@ -81,7 +81,10 @@ def read_source(schedule: str) -> Source | None:
     try:
         path: Path = find("schedules", "named")(schedule)
         data = load_toml(path)
-        files = [find("schedules", "named")(table["schedule"], path.parent) for table in data.get("episode", ())]
+        tables = list(data.get("episode", ()))
+        if "otherwise" in data:
+            tables += load_toml(find("schedules", "named")(data["otherwise"], path.parent)).get("episode", ())
+        files = [find("schedules", "named")(table["schedule"], path.parent) for table in tables]
         episodes = {file.stem: EpisodeCase(file.stem, name_numbered_lines(load_toml(file)["line"])) for file in files}
         lines = name_numbered_lines(data.get("line", ()))
         faults = {line["fault"] for each in (lines, *(episode.lines for episode in episodes.values())) for line in each}

@@ -116,7 +116,9 @@ def test_unplayed_episodes_come_first_with_any_background(background, tmp_path):
     episodes = discover_moves(Plan("etcd", nemesis=["default"])).episodes
     scores = TraitScores([([Step("episode", [name], 0, 1, True) for name in episodes[2:]], [])], {})
     driver = parse_schedule(compose_episodes(episodes, background, 0.6, scores, Random(1)), tmp_path)
-    assert set(driver.episodes[:2]) == set(episodes[:2]) and len(driver.episodes) == len(episodes) > 2
+    assert set(driver.episodes[:2]) == set(episodes[:2])
+    recurs = "every" in BACKGROUNDS.get(background, ())
+    assert len(driver.episodes) == len(episodes) - recurs > 2 and not (recurs and "membership" in driver.asked)
 
 
 @pytest.mark.parametrize(("features", "seen"), [(["log a", "log b", "log c"], 1), (["assertion two leaders met"], 2)])
@@ -322,7 +324,7 @@ def test_an_attached_search_spares_the_data_and_needs_no_crash_points(project, t
     )
     assert len(runs.plans) == 13 and {plan.compose for plan in runs.plans} == {"shop"}
     strategies = {row.strategy for row in Corpus(tmp_path / "search-etcd-shop" / "runs.jsonl").runs}
-    assert strategies == {"episodes", "composed"} and load_toml(tmp_path / "search-etcd-shop" / "plan.toml")["target"] == "etcd"
+    assert strategies == {"episodes", "composed", "streams"} and load_toml(tmp_path / "search-etcd-shop" / "plan.toml")["target"] == "etcd"
 
 
 def test_an_attached_search_stops_when_the_cluster_has_not_recovered(project, tmp_path, monkeypatch, capsys):

@@ -301,8 +301,8 @@ async def test_selectors_can_refer_to_earlier_lines_and_their_complement():
 
 def default_mix(seed=7, impossible=(), limit_s=120.0, failover_s=1.0):
     works = {effect: Mechanism(effect, "m", works=effect not in impossible, why="no") for effect in EFFECTS}
-    plan = {"schedule": "", "interval_s": 10.0, "seed": seed, "failover_s": failover_s, "time_limit_s": limit_s, "nodes": NODES}
-    return make_driver(nemesis=["default"], mechanisms=works, **plan)
+    plan = {"schedule": "mix", "interval_s": 10.0, "seed": seed, "failover_s": failover_s, "time_limit_s": limit_s, "nodes": NODES}
+    return make_driver(mechanisms=works, **plan)
 
 
 EFFECTS = sorted({find("faults", name).effect for name in list_registered("faults")})

@@ -11,7 +11,7 @@ from splitbrain.nemeses.schedule.schedule_file import schedule_path, shipped
 from tests.nemeses.schedule_drivers import S, make_driver
 
 AT_CRASH_POINTS = "kill-during-apply"  # only a real process reaches its points; `track etcd/13766` runs it
-HANDWRITTEN = sorted(set(shipped()) - {"default", "mix", AT_CRASH_POINTS})
+HANDWRITTEN = sorted(set(shipped()) - {"default", "leaderless", "mix", AT_CRASH_POINTS})
 
 
 def driver(name, nodes=3, seed=7, **changes):
@@ -45,14 +45,14 @@ def test_the_schedule_at_crash_points_loads_and_kills_only_there(nodes):
     assert not simulate_schedule(made, load=(900, 0.05))
 
 
-@pytest.mark.parametrize("name", ["default", "mix", *HANDWRITTEN])
+@pytest.mark.parametrize("name", ["default", "leaderless", "mix", *HANDWRITTEN])
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_each_schedule_loads_and_begins_within_seconds(name, nodes):
     made = driver(name, nodes)
     assert len(shipped()[name]) > 30
     starts = [line.at[0] for line in made.lines if line.at]
     assert starts and min(starts) <= 12.0 and made.threads()
-    assert all(line.loose == (name in ("default", "mix")) for line in made.lines)
+    assert all(line.loose == (name in ("default", "leaderless", "mix")) for line in made.lines)
 
 
 @pytest.mark.parametrize("name", HANDWRITTEN)
