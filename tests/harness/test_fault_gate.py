@@ -86,7 +86,7 @@ def test_every_fault_in_every_way(project, capsys, fault, ask, again):
         return
     said = "".join(capsys.readouterr())
     assert project.injected <= HARMLESS | {fault}
-    if fault in UNSUPPORTED:
+    if fault in UNSUPPORTED or (fault == "maintenance" and ask not in NAMED):  # that must be named even if there is no data
         assert fault not in project.injected
         assert again or fault in said
     elif fault in HARMLESS:
@@ -112,7 +112,7 @@ def test_an_empty_system_gets_every_supported_fault(project, capsys):
     project.survey = Survey()
     supported = set(FAULTS) - UNSUPPORTED
     project.run_schedule(drawn=True, line=[line(fault) for fault in sorted(supported)])
-    assert project.injected == supported and "warning" not in capsys.readouterr().err
+    assert project.injected == supported - {"maintenance"} and "warning" not in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("survey", ["not a survey", Survey(trouble="no leader"), Survey(endangered_by={"kill": "no consequence"})])
