@@ -32,7 +32,7 @@ from splitbrain.harness.check.intervals import (
     select_active,
 )
 from splitbrain.harness.check.log_evidence import quote_line, select_relevant_lines
-from splitbrain.harness.check.loss_windows import STRICT_MODELS
+from splitbrain.harness.check.loss_windows import LAG_NS, STRICT_MODELS
 from splitbrain.harness.check.mechanisms import Evidence, is_last_before_total_crash
 from splitbrain.harness.check.windows import Suspect, list_suspects, select_candidates
 from splitbrain.harness.check.write_fates import Write, find_fates, take_sample
@@ -129,7 +129,8 @@ def _list_candidates(anomaly: Anomaly, span: Span, results: Results, run: RunRec
     candidates = select_candidates(run.suspects, begin, span.wrong.time, _get_involved_nodes(anomaly, history))
     if anomaly.kind == ON_SOME_NODES:  # a later fault on another replica takes nothing from those that lack the write
         lacking = {node for at_end in results.at_end for node in at_end.not_on}
-        candidates = [each for each in candidates if each.fault.start <= begin or not each.spares(lacking, run.faults.node_count)]
+        replicated = begin + LAG_NS
+        candidates = [each for each in candidates if each.fault.start <= replicated or not each.spares(lacking, run.faults.node_count)]
     return [each.fault for each in candidates]
 
 

@@ -161,7 +161,10 @@ class _Dating:
         at_onset = _collect_ids(self._list_at_onset(writes) if is_series else ())
         # A fault still acts while the losses that began with it go on, as when nobody tells a primary that it was replaced.
         suspects = [each._replace(until=max(each.until, last)) if each.fault.invoked in at_onset else each for each in self.suspects]
-        at_end = _collect_ids(self._list_at_end(writes, suspects) if is_series else ())
+        ending = self._list_at_end(writes, self.suspects) if is_series else []
+        at_end = _collect_ids(ending)
+        if not any(each.fault.start >= last - IN_FLIGHT_NS and each.interrupts(nodes) for each in ending):
+            at_end |= at_onset  # no other fault cut the series off
         just_before = _collect_ids(each for each in suspects if is_series and each.can_act(last - LAG_NS, last))
         while writes:
             anchor = min(writes, key=lambda write: (self._count_injections(write.missed), -write.well))

@@ -12,7 +12,7 @@ from splitbrain.harness.check.final_wait import get_expired_limit_s
 from splitbrain.harness.check.inside import INSIDE_TYPES
 from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Anomaly, Reason
+from splitbrain.harness.core.verdict import Anomaly, Loss, Reason
 from splitbrain.harness.report.cause import LOCK_ANOMALY_PREFIX, needs_no_fault
 from splitbrain.harness.report.crashes import CRASH
 from splitbrain.harness.report.fault_costs import describe_occasion
@@ -29,6 +29,7 @@ STALE_READ_TYPES = frozenset({"stale-read", "nonlinearizable"})  # types about s
 # These types break no consistency model. They come after all others, in this order.
 RECOVERY_TYPES = ("not-recovered", "replicas-differ", "outage-too-long", "majority-outage")
 MAX_HEADLINE_FAULTS = 2  # more overlapping ones could only be counted, which would say nothing
+STORED_MARGIN_S = 2.0  # how far from a fault earlier releases allowed the last lost write to be
 COUNTED_WRITES = ("adds", "appends")  # values of `AtEnd.of` whose items are one write each
 
 
@@ -115,8 +116,18 @@ def find_losing_fault(results: Results) -> FaultCost | None:
         return None
     if any(loss.may_need_no_fault for loss in losses[0].lost):
         return None
-    candidates = {injection for loss in losses[0].lost for injection in loss.candidates or ()}
+    candidates = {injection for loss in losses[0].lost for injection in _list_candidates(loss, results.availability)}
     return row if candidates == set(row.ops) else None
+
+
+def _list_candidates(loss: Loss, rows: list[FaultCost]) -> list[int]:
+    """Return a loss's candidates. An earlier release stored none, so the faults at its last acknowledgement stand in."""
+    if loss.candidates is not None:
+        return loss.candidates
+    last_s = loss.acknowledged_s[1]
+    begun = [row for row in rows if row.from_s - STORED_MARGIN_S <= last_s]
+    near = [row for row in begun if row.to_s is None or last_s <= row.to_s + (row.rejoined_s or 0.0) + STORED_MARGIN_S]
+    return [injection for row in near for injection in row.ops]
 
 
 def describe_kept_data(results: Results) -> list[str]:
