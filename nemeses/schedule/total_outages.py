@@ -20,21 +20,20 @@ LEAD_S = 1.0  # the time that a fault needs to be verified and to meet traffic
 
 def avoid_total_outages(lines: Sequence[Line], faults: Mapping[str, Fault], limit_s: float) -> list[Line]:
     """Return generated lines in order of time, so that each fault begins at least once while nodes run."""
-    crashes = [line for line in lines if Consequence.ENDS_PROCESS in faults[line.fault].consequences]
-    outages = [line for line in crashes if line.target == "all"]
-    others = [line for line in lines if line not in crashes]
-    tested = {line.fault for line in others if not any(_falls_into(line, outage) for outage in outages)}
+    crashes = {name for name, fault in faults.items() if Consequence.ENDS_PROCESS in fault.consequences}
+    outages = [line for line in lines if line.fault in crashes and line.target == "all"]
     hidden: dict[str, Line] = {}
-    for line in others:
-        if line.fault not in tested:
-            hidden.setdefault(line.fault, line)
+    for name in sorted({line.fault for line in lines} - crashes):
+        turns = [line for line in lines if line.fault == name]
+        if all(any(_falls_into(turn, outage) for outage in outages) for turn in turns):
+            hidden[name] = turns[0]
     if not hidden:
         return list(lines)
     lead_s = min(LEAD_S, limit_s / 2 / len(hidden))
     outage_s = max(outages[0].at[0], lead_s * len(hidden))
     moved = [_move(line, outage_s - lead_s * turn) for turn, line in enumerate(hidden.values(), 1)]
     moved += [_move(line, max(outage_s, line.at[0])) for line in outages]
-    unmoved = [line for line in lines if line not in outages and line not in hidden.values()]
+    unmoved = [line for line in lines if (line.fault not in crashes or line.target != "all") and line is not hidden.get(line.fault)]
     return sorted([*moved, *unmoved], key=lambda line: (line.at, line.fault))
 
 
