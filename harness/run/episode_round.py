@@ -8,6 +8,7 @@ from typing import Any
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.generators.core import Answer, Context, Generator
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.write_samples import SAMPLE_EVENT
 
 POLL_S = 0.1
 MIN_S_IN_MINUTES = 90
@@ -35,6 +36,13 @@ class EndWhen(Generator):
 def sleep_until(is_over: Callable[[], bool]) -> Generator:
     """Make one thread idle until `is_over` returns True."""
     return EndWhen(is_over, gen.cycle(gen.sleep(POLL_S)))
+
+
+def shows_lost_write(event: Mapping[str, Any]) -> bool:
+    """Return whether an event is a sample in which every node lacked a write, but had a later one. Lag would not explain that."""
+    if event["event"] != SAMPLE_EVENT or not event["is_complete"]:
+        return False
+    return any(missing < present for missing in event["missing"] for present in event["present"])
 
 
 def describe_round(event: Mapping[str, Any]) -> str:

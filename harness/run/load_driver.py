@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -47,7 +47,7 @@ from splitbrain.harness.run.client_routes import ClientRoutes
 from splitbrain.harness.run.client_worker import BACK_OFF_MAX_S, LOAD_BACK_OFF_MAX_S, ClientWorker
 from splitbrain.harness.run.default_load import should_read_first
 from splitbrain.harness.run.early_check import RARELY, wait_for_violation
-from splitbrain.harness.run.episode_round import EndWhen, sleep_until
+from splitbrain.harness.run.episode_round import EndWhen, shows_lost_write, sleep_until
 from splitbrain.harness.run.fault_notices import announce_decisions
 from splitbrain.harness.run.final_phase import FinalPhase
 from splitbrain.harness.run.heal_worker import AWAIT_RECOVERY, HEAL_ALL, HealWorker, Recover, is_recovery
@@ -185,6 +185,8 @@ class LoadDriver:
             watchers.append(asyncio.create_task(self._stop_on_violation()))
         elif driver.is_single_round:
             watchers.append(asyncio.create_task(self._end_round_on_violation()))
+            if self.target.passive_reads:  # elsewhere, a later read may still repair what a sample lacks
+                self.events.listeners.append(self._end_round_on_loss)
         self.final.start()
         try:
             async with store_calls(self.plane, self.folder, self.events.now) if driver.recorded_calls else contextlib.nullcontext():
@@ -235,6 +237,12 @@ class LoadDriver:
         if not self.player.is_finished:
             self.events.emit("proved", msgspec.to_builtins(violation))
             self.view.say(f"{violation.type} confirmed at {violation.at_s:.1f} s, so this episode is the last")
+            self.player.end_after_episode()
+
+    def _end_round_on_loss(self, event: Mapping[str, Any]) -> None:
+        """Go on to the final reads once writes have disappeared. For some loads, nothing else can confirm that."""
+        if shows_lost_write(event) and not self.player.is_finished and not self.player.is_last_episode:
+            self.view.say("acknowledged writes are missing from every node, so this episode is the last")
             self.player.end_after_episode()
 
     def _create_workers(self, driver: Any, recover: Recover) -> dict[Thread, Any]:

@@ -60,7 +60,7 @@ class EpisodePlayer:
     def __init__(self, slots: Sequence[Slot], context: ScheduleContext, stage: EpisodeStage, is_single_round: bool = False) -> None:
         self._slots, self._context, self._stage = slots, context, stage
         self._is_single_round = is_single_round
-        self._is_last_episode = self._is_out_of_time = self.is_finished = False
+        self.is_last_episode = self._is_out_of_time = self.is_finished = False
         self._instant = frozenset(name for name, fault in context.faults.items() if fault.instant)
         self._failovers = FailoverTimer()
         self._writes = WriteMeter(stage.read_only, stage.start_ns)
@@ -88,7 +88,7 @@ class EpisodePlayer:
 
     def end_after_episode(self) -> None:
         """Begin no further episode. The current one still gets its calm, so that the verdict shows all that it has caused."""
-        self._is_last_episode = True
+        self.is_last_episode = True
 
     async def play(self) -> None:
         """Play rounds of episodes from the start of the fault phase to its end."""
@@ -111,7 +111,7 @@ class EpisodePlayer:
         for number in range(1) if self._is_single_round else count():
             for position in iterate_round(episodes, Random(f"{self._context.seed} round {number}"), self._stage.now):
                 await self._play_episode(position, self.failover_s)
-                if self._is_last_episode:
+                if self.is_last_episode:
                     return
                 is_first = len(self._played) == 1
                 if is_first and self._stage.measures_failover and self._failovers.has_waited_in_vain:

@@ -12,9 +12,11 @@ from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EPISODES_EVENT
+from splitbrain.harness.core.write_samples import SAMPLE_EVENT
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.run import load_driver
 from splitbrain.harness.run.early_check import EarlyViolation
+from splitbrain.harness.run.episode_round import shows_lost_write
 from splitbrain.harness.run.live import LiveView
 from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule import driver
@@ -139,3 +141,8 @@ def test_the_episode_in_which_a_violation_is_confirmed_is_completed_and_is_the_l
     _, summary, seconds = play_round(300, violation_at_s=1)
     assert summary["played"] == EPISODES[:1] and seconds > 2
     assert "needed_s" not in summary
+
+
+@pytest.mark.parametrize(("missing", "is_complete", "is_lost"), [([2], True, True), ([2], False, False), ([4], True, False)])
+def test_a_sample_ends_the_round_only_if_lag_cannot_explain_it(missing, is_complete, is_lost):
+    assert shows_lost_write({"event": SAMPLE_EVENT, "present": [1, 3], "missing": missing, "is_complete": is_complete}) is is_lost
