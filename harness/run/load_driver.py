@@ -26,7 +26,13 @@ from splitbrain.harness.core.durations import AssumedSeconds
 from splitbrain.harness.core.errors import Definite, SplitbrainError
 from splitbrain.harness.core.generators import Thread
 from splitbrain.harness.core.generators.bursts import stagger_in_bursts
-from splitbrain.harness.core.node_roles import find_other_services, get_non_target_nodes, list_data_nodes, make_target_site
+from splitbrain.harness.core.node_roles import (
+    find_other_services,
+    get_non_target_nodes,
+    list_controllers,
+    list_data_nodes,
+    make_target_site,
+)
 from splitbrain.harness.core.op import INVOKE, NEMESIS, Op
 from splitbrain.harness.core.protocols.capabilities import is_blocking
 from splitbrain.harness.core.protocols.conditions import EVENT as CONDITIONS
@@ -139,7 +145,13 @@ class LoadDriver:
         member_count = len(make_target_site(self.cluster).nodes)
         services = find_other_services(self.cluster) if self.plan.service else {}  # --service selected nothing but what it names
         driver = self.driver = self.setup.schedule(
-            self.running.names, mechanisms=mechanisms, known=aliases, members=member_count, elections=elections, services=services
+            self.running.names,
+            mechanisms=mechanisms,
+            known=aliases,
+            members=member_count,
+            elections=elections,
+            services=services,
+            has_controllers=bool(list_controllers(self.target, self.cluster)),
         )
         announce_decisions(driver, self.events)
         if driver.cuts_clients or self.plan.urls:
@@ -399,6 +411,8 @@ class LoadDriver:
         if not self._may_probe() or self.healer.unrecovered or self.rejoins.is_waiting() or self.current_phase != "settle":
             return False
         has_groups = any(event["event"] == GROUPS_EVENT for event in self.events.seen)  # then the claims are those of only one
+        if self.primaries.has_groups:  # a group that the run does not follow may still have two leaders
+            return False
         if self.pending_failovers.is_possible(() if has_groups else self.primaries.claims.get_ranks(), list_data_nodes(self.cluster)):
             return False
         if self.is_loading and self.client_recovery.list_awaited(self.events.now() - round(MIN_SETTLE_S * SECOND)):

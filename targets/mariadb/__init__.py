@@ -19,7 +19,7 @@ from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.isolation import IsolationTable
 from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
-from splitbrain.harness.core.protocols.target import Access, Recipe, Site
+from splitbrain.harness.core.protocols.target import Access, Leaders, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, answers_after_pause
@@ -215,7 +215,7 @@ class Mariadb(SqlDatabase):
         primaries = await topology.find_primaries(access.site, self.opt)
         return await find_lag(access, primaries) if primaries else "no node accepts writes"
 
-    async def primaries(self, site: Site) -> Sequence[str]:
+    async def primaries(self, site: Site) -> Leaders:
         """Return the nodes that accept writes, or none in a cluster where all do."""
         if self.settings()["cluster"] in ("galera", "multi-primary"):
             return []
