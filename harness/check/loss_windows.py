@@ -20,7 +20,7 @@ from typing import NamedTuple
 import msgspec
 
 from splitbrain.harness.check.causes import read_run_faults
-from splitbrain.harness.check.losses import Gap, group_into_losses, is_first_write, make_loss, split_into_series
+from splitbrain.harness.check.losses import Gap, group_into_losses, is_first_write, make_burst, make_loss, split_into_series
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.check.windows import Suspect, list_suspects, select_candidates
 from splitbrain.harness.core.verdict import Loss
@@ -198,7 +198,9 @@ class _Dating:
         largest = max(groups, key=lambda group: len(group.writes))
         shown = largest.anchor.shown
         missed = min(write.missed for write in largest.writes if write.missed >= shown)
-        loss = make_loss([write.gap for group in groups for write in group.writes], self.history)
+        gaps = [write.gap for group in groups for write in group.writes]
+        loss = make_loss(gaps, self.history)
+        loss.bursts = [make_burst(series, self.history) for series in split_into_series(gaps, self.history)]
         loss.between_s = (round(shown / 1e9, 3), round(missed / 1e9, 3))
         loss.ops[2:] = [max(0, int(self.outline.time.searchsorted(time, side="right")) - 1) for time in (shown, missed)]
         loss.seen = all(write.shown > self._get_time(loss.ops[1]) for group in groups for write in group.writes)

@@ -93,7 +93,6 @@ def make_loss(group: list[Gap], history: History) -> Loss:
         dict(count_by_node.most_common()),
         [acknowledged[0], acknowledged[-1], last_present, missing],
         min(gap.there for gap in group) > acknowledged[-1],  # `seen`: reads showed every item after the last acknowledgement
-        bursts=[_make_burst(series, history) for series in split_into_series(group, history)] if "run" in history.header else [],
     )
 
 
@@ -128,6 +127,7 @@ def _has_success(history: History, like: int, span: slice) -> bool:
     return bool(((outline.kind[span] == outline.kind[like]) & (outline.f[span] == outline.f[like])).any())
 
 
-def _make_burst(series: Sequence[Gap], history: History) -> Burst:
+def make_burst(series: Sequence[Gap], history: History) -> Burst:
+    """Return the record of a series."""
     first_s, last_s = (round(int(history.outline.time[gap.acknowledged]) / 1e9, 3) for gap in (series[0], series[-1]))
     return Burst(len(series), first_s, last_s, is_first_write(series[0].acknowledged, history))
