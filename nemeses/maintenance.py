@@ -4,7 +4,7 @@ Breaks        actions that lose data if another fault interrupts them, or if wri
 Kinds         `action` names it; by default the actions take turns, in random order. The fault begins as the action starts, so a line
               with `when = "NAME begins"` interrupts it.
 Mechanism     the target's own call, on each selected node that holds data.
-Proof         each node's outcome: "completed", "interrupted" (no answer), "refused" or "failed". Exercised: it was completed or
+Proof         each node's outcome: "completed", "interrupted" (no clear answer), "refused" or "failed". Exercised: it was completed or
               interrupted on some node.
 Undone by     nothing: an action must keep the data. The heal waits up to 5 s for the answers.
 Cannot reach  work that the system does after it has answered; that may outlast the fault.

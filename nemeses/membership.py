@@ -34,12 +34,13 @@ from splitbrain.harness.core.protocols.node_changes import Basis
 from splitbrain.harness.core.protocols.optional import MembershipDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import ContainerMembership, Node, Target
 from splitbrain.harness.core.protocols.target import Membership as Members
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.nemeses.shared.container_change import ContainerChange
 from splitbrain.nemeses.shared.node_by_node import PROMISED
 
 QUERY_TIMEOUT_S, POLL_INTERVAL_S = 1.5, 0.2
-RESOLVE_S, JOIN_S = 8.0, 20.0  # timeouts: for the members to agree on a change, and for a node to join and serve
+RESOLVE_S, JOIN_S = 8.0, 30.0  # timeouts: for the members to agree on a change, and for a node to join and serve
 
 
 class Membership(Fault):
@@ -248,7 +249,7 @@ class MembershipChange:
         await self.removal_done.wait()
         if self._is_undecided:
             await self._finish_removal()
-        name, deadline = self.node.name, time.monotonic() + JOIN_S
+        name, deadline = self.node.name, time.monotonic() + scale_limit(JOIN_S)
         out_s, why, joined = time.monotonic() - self.out_since, "no member responds", False
         while not joined and time.monotonic() < deadline:
             members = await self.agreed_view()

@@ -12,6 +12,7 @@ from splitbrain.harness.experiments.search.composition import compose_schedule, 
 from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
 from splitbrain.harness.experiments.search.credit import Step, TraitScores, credit_steps
 from splitbrain.harness.experiments.search.loop import SearchLoop, SearchSettings
+from splitbrain.harness.experiments.search.strategies import COMPOSED, TURNS
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule.line import COMMON_KEYS
@@ -72,7 +73,9 @@ def test_drawn_must_be_a_boolean(tmp_path):
 def test_every_move_is_used_before_any_repeats_even_with_unfinished_runs(tmp_path):
     plan = Plan("quorum_store", nemesis=["default"], time_limit=8.0)
     searching = SearchLoop(SearchSettings(plan, tmp_path, 8), lambda *_: None)
-    moves = [step.traits[0] for number in range(1, 13) for step in searching.chooser.choose(number).steps]
+    composing = range(TURNS.index(COMPOSED) + 1, 12 * len(TURNS), len(TURNS))
+    searching.chooser.no_points = "they are not needed"
+    moves = [step.traits[0] for number in composing for step in searching.chooser.choose(number).steps]
     every = list_move_names(plan)
     assert set(moves[: len(every)]) == every and "power of all" in every
     assert SearchLoop(SearchSettings(plan, tmp_path, 8, random=True), lambda *_: None).chooser.choose(1).made is None

@@ -347,3 +347,11 @@ async def test_actions_take_turns_and_none_outlives_its_fault(monkeypatch):
 
 def test_a_sweep_leaves_out_marked_actions():
     assert list_swept_actions({"compact": print, "transfer": UnsweptAction(print)}) == ["compact"]
+
+
+async def test_the_final_heal_waits_for_a_member_that_is_joining():
+    world, fault = FakeCluster(), Membership()
+    await fault.inject(world, "1", ["n2"], {"least": 2}, world.view())
+    world.target.says = [Definite("not yet")]
+    await asyncio.gather(fault.heal(world, "1"), world.undo("1"))
+    assert world.log.count("start n2") == 1 and world.log[-2:] == ["n2 becomes 1 wiped", "start n2"]

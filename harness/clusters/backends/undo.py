@@ -9,6 +9,7 @@ which an exit is allowed.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Any
 
@@ -25,6 +26,7 @@ class PendingUndo:
     def __init__(self, emit: Callable[[str, Mapping[str, Any]], None]) -> None:
         self._emit = emit
         self._undo: dict[str, Undo] = {}
+        self._locks: dict[str, asyncio.Lock] = {}  # held while a fault's undo function runs
         self._allowed_exits: dict[str, list[str]] = {}  # fault id -> nodes whose services may exit on their own
         self._limits: set[str] = set()  # the ids of those that are resource limits, whose undo restarts nothing
 
@@ -44,20 +46,23 @@ class PendingUndo:
         return list(dict.fromkeys([*self._undo, *self._allowed_exits]))
 
     async def run_undo(self, token: str) -> list[UndoEvidence]:
-        """Call the fault's undo function, if it has one, and return its evidence. A failure is returned as evidence too."""
-        undo = self._undo.pop(token, None)
-        if undo is None:
+        """Call the fault's undo function, if it has one, and return its evidence. A failure is returned as evidence too.
+
+        A second caller waits for the first. The final heal would otherwise start a removed member that is about to rejoin.
+        """
+        if token not in self._undo:
             return []
-        try:
-            evidence = await undo()
-        except (SplitbrainError, OSError, TimeoutError) as error:
-            evidence = {"exercised": False, "in_place": False, "why": str(error).partition("\n")[0] or type(error).__name__}
-        except BaseException:  # cancelled, as by Ctrl-C
-            self._undo[token] = undo
-            raise
-        if not evidence["in_place"]:
-            self._undo[token] = undo  # the final heal tries again
-        return [evidence]
+        async with self._locks.setdefault(token, asyncio.Lock()):
+            undo = self._undo.get(token)
+            if undo is None:
+                return []
+            try:
+                evidence = await undo()
+            except (SplitbrainError, OSError, TimeoutError) as error:
+                evidence = {"exercised": False, "in_place": False, "why": str(error).partition("\n")[0] or type(error).__name__}
+            if evidence["in_place"]:  # otherwise the final heal tries again
+                del self._undo[token]
+            return [evidence]
 
     def allow_exits_for(self, token: str, effect: str, nodes: list[str]) -> None:
         """Allow these nodes' services to exit during the fault, if its effect can cause that."""
@@ -75,6 +80,8 @@ class PendingUndo:
 
     def forget(self, token: str, down: Collection[str] = ()) -> None:
         """End the fault's allowance, so that later exits are findings. `down` has the nodes that were not running when it ended."""
+        if self.has_undo(token):  # a member that could not rejoin is still removed
+            return
         if nodes := self._allowed_exits.pop(token, []):
             running = [node for node in nodes if token in self._limits and node not in down]
             self._emit("may-exit-no-more", {"token": token, "nodes": nodes, "running": running})
