@@ -16,6 +16,7 @@ from splitbrain.harness.run.active_faults import ActiveFault
 
 MIN_SETTLE_S = 3.0
 QUIET_SHARE = 1 / 3
+MIN_STEP_S = 1e-6  # less is a rounding error, and sleeping for it may not advance the clock
 STEP_S, CHECK_EVERY_S = 0.1, 0.5
 
 
@@ -66,7 +67,7 @@ class Settling:
     def prolong_load(self) -> gen.Generator | None:
         """Return a short sleep, or None once the load may end. As a generator, this function lasts for the part under load."""
         left_s = self._limit_s * (1 - QUIET_SHARE) - self._get_elapsed_s()
-        if self._has_evidence or left_s <= 0 or self._get_start() is None:
+        if self._has_evidence or left_s < MIN_STEP_S or self._get_start() is None:
             return None
         return gen.sleep(min(STEP_S, left_s))
 

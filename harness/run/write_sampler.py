@@ -138,7 +138,6 @@ class WriteSampler:
     def __init__(self, pool: WritePool, make_workers: Callable[[], Sequence[ClientWorker]], events: EventLog, timeout_s: float) -> None:
         self.pool, self._make_workers, self._events, self._timeout_s = pool, make_workers, events, timeout_s
         self._is_due = asyncio.Event()
-        self.has_seen_loss = False  # every node answered a sample, and all lacked a write
 
     def request(self) -> None:
         """Ask for a sample. Requests that come before it begins are merged."""
@@ -181,8 +180,6 @@ class WriteSampler:
             else:
                 sample.missing.append(write.index_of_ack)
         self._events.emit(SAMPLE_EVENT, msgspec.to_builtins(sample))
-        if sample.is_complete and sample.missing:
-            self.has_seen_loss = True
         return undecided
 
     async def _read_keys(self, worker: ClientWorker, writes: Sequence[Written]) -> Mapping[Any, Op]:

@@ -21,8 +21,9 @@ from splitbrain.harness.run.live import LiveView
 from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule import driver
 from testkit import virtual_time
-from tests.harness.failing_over import FailingOver, run_faults
+from tests.harness.failing_over import run_faults
 from tests.harness.gated_project import imitate_project
+from tests.harness.lagging_database import PlainTarget
 
 EPISODES = ["first", "second", "third"]
 
@@ -115,7 +116,7 @@ def play_round(tmp_path, monkeypatch):
             return EarlyViolation("lost-write")
 
         monkeypatch.setattr(load_driver, "wait_for_violation", wait_for_violation)
-        _, events = virtual_time.run(lambda: run_faults(tmp_path, FailingOver, nemesis=["default"], time_limit=1, round_limit=limit_s))
+        _, events = virtual_time.run(lambda: run_faults(tmp_path, PlainTarget, nemesis=["default"], time_limit=1, round_limit=limit_s))
         begins = {event["phase"]: event["time"] / 1e9 for event in events if event["event"] == "phase"}
         return events, next(event for event in events if event["event"] == EPISODES_EVENT), begins["heal"] - begins["fault"]
 
@@ -124,7 +125,7 @@ def play_round(tmp_path, monkeypatch):
 
 def test_the_faults_end_when_each_episode_was_played_and_the_progress_is_shown(play_round, capsys):
     events, summary, seconds = play_round(300)
-    assert summary["played"] == EPISODES and 6 < seconds < 100
+    assert summary["played"] == EPISODES and 6 < seconds < 10
     view = LiveView(Plan("plain"), text_only=True)
     for event in events:
         view.on_event(event)

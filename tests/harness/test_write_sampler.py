@@ -70,13 +70,13 @@ def test_a_write_that_may_have_been_replaced_is_not_sampled(f, change):
 async def test_a_write_that_one_replica_lacks_is_undecided(tmp_path, is_blocking):
     sampler, events = make_sampler(tmp_path, {"n1": {"k1": 1, "k2": 2}, "n2": {"k1": 1}}, is_blocking)
     (undecided,) = await sampler.read_round(sampler.pool.choose())
-    assert (events[-1]["present"], undecided.value, events[-1]["missing"], sampler.has_seen_loss) == ([1], 2, [3], True)
+    assert (events[-1]["present"], undecided.value, events[-1]["missing"], events[-1]["is_complete"]) == ([1], 2, [3], True)
 
 
 async def test_a_node_that_hangs_may_have_the_write(tmp_path):
     sampler, events = make_sampler(tmp_path, {"n1": {}, "n2": None})
     await sampler.read_round(sampler.pool.choose())
-    assert not events[-1]["is_complete"] and not sampler.has_seen_loss
+    assert not events[-1]["is_complete"]
 
 
 async def test_a_sample_waits_for_the_nodes_to_rejoin(tmp_path):
