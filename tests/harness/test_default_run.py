@@ -6,7 +6,7 @@ import shlex
 
 import pytest
 
-from splitbrain.harness.cli.commands import run_command
+from splitbrain.harness.cli.commands import look_command, run_command
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
@@ -22,10 +22,14 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule import driver
 from testkit import virtual_time
 from tests.harness.failing_over import run_faults
-from tests.harness.gated_project import imitate_project
+from tests.harness.gated_project import IN_MEMORY, imitate_project
 from tests.harness.lagging_database import PlainTarget
 
 EPISODES = ["first", "second", "third"]
+
+
+class WithoutPrimary(PlainTarget):
+    steps_down_s = 0.0
 
 
 @pytest.fixture
@@ -90,6 +94,15 @@ def test_no_episode_waits_for_a_failover_that_nothing_would_make(project):
     assert project.injected
 
 
+def test_look_offers_the_default_and_no_command_that_damages_existing_files(project, capsys, monkeypatch):
+    monkeypatch.setattr(look_command, "probe_possible_faults", lambda *_: None)
+    project.survey = IN_MEMORY
+    assert main(["look", "--compose", "shop"]) == 0
+    *risky, usual = [line for line in capsys.readouterr().out.splitlines() if "splitbrain run " in line]
+    assert "--nemesis default" in usual and "--time-limit" not in usual
+    assert "kill" in str(risky) and "bit_flip" not in str(risky)
+
+
 def test_a_fault_can_be_taken_out_of_the_default(project, capsys):
     assert run(project, "--compose shop --nemesis default,-kill").is_single_round
     assert "pause" in project.injected and "kill" not in project.injected
@@ -116,7 +129,7 @@ def play_round(tmp_path, monkeypatch):
             return EarlyViolation("lost-write")
 
         monkeypatch.setattr(load_driver, "wait_for_violation", wait_for_violation)
-        _, events = virtual_time.run(lambda: run_faults(tmp_path, PlainTarget, nemesis=["default"], time_limit=1, round_limit=limit_s))
+        _, events = virtual_time.run(lambda: run_faults(tmp_path, WithoutPrimary, nemesis=["default"], time_limit=1, round_limit=limit_s))
         begins = {event["phase"]: event["time"] / 1e9 for event in events if event["event"] == "phase"}
         return events, next(event for event in events if event["event"] == EPISODES_EVENT), begins["heal"] - begins["fault"]
 
