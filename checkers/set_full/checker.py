@@ -31,7 +31,7 @@ from splitbrain.checkers.set_full.operations import Read, SetOperations, find_la
 from splitbrain.checkers.set_full.order import find_contradiction
 from splitbrain.checkers.set_full.shards import doubt_unread_shard, list_shard_keys
 from splitbrain.checkers.set_full.sweep import Sweep
-from splitbrain.checkers.set_full.unread import UnreadKeys, UnreadSets, has_series_of_sets
+from splitbrain.checkers.set_full.unread import UnreadKeys, UnreadSets, find_refusing_followers, has_series_of_sets
 from splitbrain.harness.check.final_state import ON_SOME_NODES
 from splitbrain.harness.check.loss_windows import find_losses
 from splitbrain.harness.check.losses import Gap
@@ -99,6 +99,7 @@ class SetFull:
         facts: Counter[str] = Counter()
         outcomes: Counter[str] = Counter()
         unproved, unread, shard_keys = history, UnreadKeys(context.nodes), list_shard_keys(context)
+        followers = find_refusing_followers(history, context)
         unread_sets, is_series = UnreadSets(), has_series_of_sets(context)
         undecided: Reason | None = None
         if history.table is not None and self.mode not in ("set", "keys"):
@@ -115,10 +116,11 @@ class SetFull:
             sweep = Sweep(set_ops)
             sets.append((key, set_ops, sweep))
             set_findings = classify_elements(set_ops, sweep, final)
+            excused = followers.get(key, ()) if final else ()  # the leader's final read stands for theirs
             if self.mode == "keys":
-                set_findings = unread.review(set_ops, final, set_findings)
+                set_findings = unread.review(set_ops, final, set_findings, excused)
             if is_series:
-                unread_sets.note(key, set_ops, final)
+                unread_sets.note(key, set_ops, final, excused)
             if key in shard_keys and not final and not context.unfinished:
                 undecided = doubt_unread_shard(key)
             if context.unfinished and not promises_linearizability(context.expected):

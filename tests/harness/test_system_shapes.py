@@ -8,6 +8,7 @@ import pytest
 
 from splitbrain.checkers.exercised import nodes_without_final
 from splitbrain.checkers.provoked import assume_declared, find_fault_gaps
+from splitbrain.checkers.set_full import SetFull
 from splitbrain.harness.check.case import extract_phases
 from splitbrain.harness.check.failovers import find_all_failovers
 from splitbrain.harness.check.final_refusals import find_excused_followers
@@ -187,6 +188,20 @@ def test_a_follower_is_excused_only_for_what_the_leader_has_answered():
     ops = read("n1", "a") + read("n2", "a", "NotLeader") + read("n3", "a", "Definite: disk full")
     assert find_excused_followers(ops) == {"n2"}
     assert not find_excused_followers(ops + read("n2", "b", "NotLeader"))
+
+
+@pytest.mark.parametrize(("errors", "valid"), [((None, "NotLeader"), True), ((None, "timeout"), "unknown"), (2 * ["NotLeader"], "unknown")])
+def test_each_written_key_needs_its_leaders_final_read(errors, valid):
+    rows = [(type_, "add", {"key": "k", "value": 1}, None, "n1") for type_ in ("invoke", "ok")]
+    for node, error in zip(NAMES[:2], errors, strict=True):
+        rows.append(("invoke", "read", {"key": "k", "value": None}, None, node))
+        rows.append(("fail" if error else "ok", "read", {"key": "k", "value": None if error else [1]}, error, node))
+    events = [
+        {"event": "leader-reads", "time": 0},
+        *({"event": "phase", "phase": name, "time": at} for name, at in [("final", 2), ("end", 9)]),
+    ]
+    context = CheckContext(nodes=NAMES[:2], events=events, phases=extract_phases(events), is_run=True)
+    assert SetFull(mode="keys").check(History([Op(at, at, 0, *row) for at, row in enumerate(rows)]), context).valid == valid
 
 
 def test_a_program_can_answer_not_leader():
