@@ -18,7 +18,6 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.check.failovers import GROUPS_EVENT
 from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.aliases import list_node_aliases
@@ -410,10 +409,9 @@ class LoadDriver:
         """Return whether there is evidence that more time for settling would change nothing."""
         if not self._may_probe() or self.healer.unrecovered or self.rejoins.is_waiting() or self.current_phase != "settle":
             return False
-        has_groups = any(event["event"] == GROUPS_EVENT for event in self.events.seen)  # then the claims are those of only one
         if self.primaries.has_groups:  # a group that the run does not follow may still have two leaders
             return False
-        if self.pending_failovers.is_possible(() if has_groups else self.primaries.claims.get_ranks(), list_data_nodes(self.cluster)):
+        if self.pending_failovers.is_possible(self.primaries.claims.get_ranks(), list_data_nodes(self.cluster)):
             return False
         if self.is_loading and self.client_recovery.list_awaited(self.events.now() - round(MIN_SETTLE_S * SECOND)):
             return False  # some requests have begun to fail again, and the checker needs to see for how long

@@ -70,7 +70,7 @@ SETTLING = {
     "a deposed primary that has yet to roll back": ({"steps_down_s": 12.0}, 13),
     "the struck primary may yet be replaced": ({"primaries": stay}, 11),
     "the primary is unknown": ({"primaries": Target.primaries}, 11),
-    "only one group is followed": ({"primaries": lead_groups}, 11),
+    "only one group is followed": ({"primaries": lead_groups}, 20),
 }
 
 
