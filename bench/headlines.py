@@ -10,6 +10,7 @@ from typing import NamedTuple
 from power_pages import format_percentage, read_current_power_rows, read_untuned_rows
 from program_list import FURTHER_PROGRAMS, PROGRAMS
 from real_pages import describe_real_bugs
+from scope_pages import read_scoped_runs
 from series_pages import (
     OWN_SYSTEMS,
     RECORDED,
@@ -18,7 +19,6 @@ from series_pages import (
     list_recorded_defects,
     read_newest_rows,
     read_program_findings,
-    read_recordings,
     read_rows,
 )
 from untuned import VALID
@@ -129,24 +129,18 @@ def _describe_recordings() -> Headline:
     )
     caveats = [
         f"Each defect was reproduced without Splitbrain: {len(defects) - aided} with plain requests, and {aided} with a slowed database.",
-        f"The recorded scripts were written for this benchmark. {_describe_harmless_findings(names)}",
+        f"The recorded scripts were written for this benchmark. {_describe_harmless_findings()}",
     ]
     return Headline("Applications", "applications.md#recorded", result, caveats)
 
 
-def _describe_harmless_findings(names: list[str]) -> str:
-    """Describe the newest runs without a scope: how few of their faults they tried, and how many of their findings were harmless."""
-    judgements, tried, planned = Counter[str](), 0, 0
-    for (name, _), runs in read_recordings().items():
-        unscoped = [row for row in runs if not row.get("scope")]
-        if name in names and unscoped:
-            newest = unscoped[-1]
-            judgements += count_judgements(name, newest)
-            tried += newest["coverage"]["cases_tried"]
-            planned += newest["coverage"]["cases"]
+def _describe_harmless_findings() -> str:
+    """Say how many findings of the completed scopes were harmless."""
+    runs = read_scoped_runs()
+    judgements = sum((count_judgements(name, row) for name, row in runs.items()), Counter[str]())
     return (
-        f"Time limits ended the runs after {100 * tried / planned:.0f} % of the planned faults. "
-        f"Of their {judgements.total()} findings, {judgements['harmless']} were harmless; expect a larger share in other applications."
+        f"In completed scopes on {len(runs)} of the applications, {judgements['harmless']} of {judgements.total()} findings were harmless; "
+        "expect a larger share in others."
     )
 
 
