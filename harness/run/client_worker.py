@@ -53,7 +53,7 @@ class ClientWorker:
         self.client: Any = None
         self.connected_node = node  # the node that the client is connected to
         self.fastest_open_s = math.inf  # the shortest time that a client took to open
-        self.rename_error: Callable[[str], str] = str  # marks the refusals of followers
+        self.rename_error: Callable[[str, str], str] = lambda f, error: error  # marks the refusals of followers
         self.backoff_s = 0.0
         self.max_backoff_s = BACK_OFF_MAX_S
         self.not_before = 0.0  # time.monotonic() before which no client is opened
@@ -190,7 +190,7 @@ class ClientWorker:
         )
 
     def _make_completion(self, op: Op, type_: str, error: str) -> Op:
-        return Op(-1, 0, op.process, type_, op.f, op.value, self.rename_error(error), op.node, op.ext)
+        return Op(-1, 0, op.process, type_, op.f, op.value, self.rename_error(op.f, error), op.node, op.ext)
 
     def retire(self) -> bool:
         """Close the client in the background, so that the next operation opens a new one.

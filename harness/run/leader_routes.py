@@ -31,10 +31,8 @@ class FollowerRefusals:
     def __init__(self, target: Target, nodes: Sequence[str]) -> None:
         self._target, self._nodes = target, nodes
         self._is_learning = not is_built_in(target)  # a built-in client finds the primary itself
-        self._servers: dict[str, set[str]] = defaultdict(set)  # these are by operation
-        self._refusers: dict[str, Counter[str]] = defaultdict(Counter)
-        self._errors: dict[str, set[str]] = defaultdict(set)
-        self._learned: frozenset[str] = frozenset()
+        self._servers: dict[str, set[str]] = defaultdict(set)  # by operation
+        self._refusers: dict[tuple[str, str], Counter[str]] = defaultdict(Counter)  # by operation and error
 
     def observe(self, op: Op) -> None:
         """Note a recorded operation."""
@@ -45,18 +43,25 @@ class FollowerRefusals:
         if op.type == OK:
             self._servers[op.f].add(op.node)
         elif op.type == FAIL and str(op.error).startswith(DEFINITE) and op.node not in self._servers[op.f]:
-            self._refusers[op.f][op.node] += 1
-            self._errors[op.f].add(generalize_refusal(str(op.error)))
-        if self._errors:
-            self._learned = frozenset(error for f, errors in self._errors.items() if self._has_one_server(f) for error in errors)
+            self._refusers[op.f, generalize_refusal(str(op.error))][op.node] += 1
 
-    def _has_one_server(self, f: str) -> bool:
-        servers = self._servers[f]
-        return len(servers) == 1 and all(self._refusers[f][node] >= MIN_REFUSALS for node in self._nodes if node not in servers)
+    def _is_given_by_all_followers(self, f: str, refusal: str) -> bool:
+        servers, refusers = self._servers[f], self._refusers.get((f, refusal), Counter())
+        counts = [refusers[node] for node in self._nodes if node not in servers]
+        return len(servers) == 1 and min(counts, default=0) >= MIN_REFUSALS
 
-    def rename(self, error: str) -> str:
-        """Return the error as the history records it: as that of `NotLeader` if it is a follower's refusal."""
-        if error.startswith(DEFINITE) and generalize_refusal(error) in self._learned | self._target.follower_refusals:
+    def _is_learned(self, f: str, refusal: str) -> bool:
+        if len(self._servers.get(f, ())) > 1:  # healthy followers serve this operation, so one that refuses it is broken
+            return False
+        # Any operation can teach it, since a load may have no reads before the final ones. The list is for clients in threads.
+        return any(self._is_given_by_all_followers(seen, refusal) for seen in list(self._servers))
+
+    def rename(self, f: str, error: str) -> str:
+        """Return an operation's error as the history records it: as that of `NotLeader` if it is a follower's refusal."""
+        if not error.startswith(DEFINITE):
+            return error
+        refusal = generalize_refusal(error)
+        if refusal in self._target.follower_refusals or self._is_learned(f, refusal):
             return NOT_LEADER + error.removeprefix(DEFINITE)
         return error
 

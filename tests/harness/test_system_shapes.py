@@ -177,8 +177,34 @@ def test_only_the_refusals_of_a_healthy_system_are_a_followers(serving, after_fa
         refusals.observe(Op(0, 0, "nemesis:0", "invoke", "kill"))
     for node in 3 * NAMES:
         refusals.observe(Op(0, 0, 0, "ok" if node in serving else "fail", "add", 1, "Definite: 421 ask n1", node))
-    assert refusals.rename("Definite: 421 ask n2").startswith("NotLeader") == is_learned
-    assert refusals.rename("Definite: 503 ask n2").startswith("Definite")
+    assert refusals.rename("add", "Definite: 421 ask n2").startswith("NotLeader") == is_learned
+    assert refusals.rename("add", "Definite: 503 ask n2").startswith("Definite")
+
+
+def learn_refusals(nodes, outcomes):
+    refusals = FollowerRefusals(PlainTarget({}), nodes)
+    for f, node, error in 2 * outcomes:
+        refusals.observe(Op(0, 0, 0, "fail" if error else "ok", f, 1, error, node))
+    return refusals
+
+
+def test_a_follower_that_served_reads_is_not_excused_when_it_stops():
+    error = "Definite: 503"
+    adds = [("add", "n1", None), ("add", "n2", error), ("add", "n3", error)]
+    refusals = learn_refusals(NAMES, adds + [("read", node, None) for node in NAMES])
+    assert (refusals.rename("add", error), refusals.rename("read", error)) == ("NotLeader: 503", error)
+
+
+@pytest.mark.parametrize("nodes", [NAMES, NAMES[:1]])
+def test_an_early_error_of_the_leader_is_no_refusal(nodes):
+    error = "Definite: loading"
+    refusals = learn_refusals(nodes, [("add", "n1", error), ("add", "n1", None), *(("add", node, "Definite: 421") for node in nodes[1:])])
+    assert refusals.rename("add", error) == error
+
+
+def test_followers_that_fail_in_different_ways_are_not_excused():
+    refusals = learn_refusals(NAMES, [("add", "n1", None), ("add", "n2", "Definite: 421"), ("add", "n3", "Definite: disk full")])
+    assert refusals.rename("add", "Definite: disk full") == "Definite: disk full"
 
 
 def test_a_follower_is_excused_only_for_what_the_leader_has_answered():
