@@ -32,7 +32,8 @@ def build_anomaly(history: History, key: Hashable, set_ops: SetOperations, findi
     adds = set_ops.adds.get(element, [])
     ops = {index for read in reads for index in (read.call, read.ret)} | {change.call for change in adds[:MAX_READS_IN_MESSAGE]}
     ops |= {finding.known} if finding.known else set()
-    ops |= {int(remove.ret) for remove in set_ops.removes.get(element, []) if finding.type == RESURRECTED and remove.ret < INFINITY}
+    if finding.type == RESURRECTED:
+        ops |= {int(index) for remove in set_ops.removes[element] if remove.ret < INFINITY for index in (remove.call, remove.ret)}
     ops |= {set_ops.failed[element]} if finding.type == PHANTOM and element in set_ops.failed else set()
     witness: dict[str, Any] = {"element": decode_element(element), "reads": [read.call for read in reads], "known": finding.known or None}
     if finding.type == LOST:

@@ -46,7 +46,18 @@ def may_add_removes(plan: Plan, target: Target) -> bool:
         inspect.signature(remove).bind("self", "name", "element", ext=None)
     except (TypeError, ValueError):  # there is none, or it only has that name
         return False
-    return True
+    return not _has_replaced_only_add(client)
+
+
+def _has_replaced_only_add(client: type) -> bool:
+    """Return whether a user's subclass has its own `add`, whose elements the inherited `remove` may not find."""
+    add = own_name(client, RemovableSet, "add")
+    for cls in client.__mro__:
+        if "remove" in vars(cls):
+            return False
+        if add in vars(cls) and not cls.__module__.startswith("splitbrain.targets."):
+            return True
+    return False
 
 
 def should_read_first(plan: Plan, workload: Workload) -> bool:

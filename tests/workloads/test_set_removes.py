@@ -127,6 +127,21 @@ def test_a_running_system_gets_no_removes_unasked():
     assert not may_add_removes(setup.plan, setup.target)
 
 
+@pytest.mark.parametrize(("replaced", "removes"), [((), True), (("add", "elements"), False), (("add", "elements", "remove"), True)])
+def test_an_inherited_remove_is_not_used_on_a_set_that_is_stored_differently(monkeypatch, replaced, removes):
+    setup = set_up(Plan("etcd", "docker", workload="set", nemesis=["default"]))
+    client = type("Own", (setup.target.client_class(),), {name: getattr(Store, name) for name in replaced})
+    monkeypatch.setattr(setup.target, "client_class", lambda: client)
+    assert may_add_removes(setup.plan, setup.target) is removes
+
+
+def test_a_resurrection_cites_the_request_of_its_remove():
+    workload = make_workload()
+    history, phases = run_planted(workload, Resurrecting(), 5, rate=20)
+    [anomaly] = check_history(workload, history, phases).anomalies
+    assert [history.ops[index].type for index in anomaly.ops if history.ops[index].f == "remove"] == ["invoke", OK]
+
+
 def test_a_stored_plan_keeps_its_load():
     stored = tomllib.loads(format_plan(set_up(Plan("etcd", "docker", workload="set", nemesis=["default"])).plan))
     assert plays_removes(plan_from_mapping(stored | {"nemesis": [], "schedule": "isolate-primary"}, "replay"))
