@@ -238,7 +238,7 @@ class ScheduleDriver:
     ) -> list[Line]:
         """Return the requested lines, with random ones for `fault_names` and for the other services."""
         faults, impossible, members = self.faults, self._context.impossible, cluster.members or len(self.nodes)
-        timing = (request.interval_s, self.seed, request.failover_s, self.time_limit_s)
+        timing = (request.interval_s, self.seed, request.failover_s)
         uses_default_mix = any(name in DEFAULT_MIX_NAMES for name in request.nemesis)
         lines = [self._leave_out_refused(line) for line in requested]
         # Add random lines for the faults named by --nemesis. They open with a failover only if there are no other lines.
@@ -250,7 +250,10 @@ class ScheduleDriver:
         if not request.schedule and not request.lines:
             used = dict.fromkeys(line.fault for line in chain(lines, *episode_lines))
             kinds = [faults[kind] for kind in used if kind not in impossible and kind not in cluster.hooks]
-            lines += generate_service_lines(cluster.services, kinds, *timing)
+            # A round may end long before its limit, so each service gets its turn within the usual time.
+            early_s = min(request.time_limit_s, self.time_limit_s)
+            lines += generate_service_lines(cluster.services, kinds, *timing, early_s)
+            lines += [line for line in generate_service_lines(cluster.services, kinds, *timing, self.time_limit_s) if line.at[0] >= early_s]
         return lines
 
     def _generate_lines(self, request: ScheduleRequest, cluster: ScheduleCluster, names: Sequence[str], is_alone: bool) -> list[Line]:

@@ -11,7 +11,7 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
-from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EPISODES_EVENT
+from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EPISODES_EVENT, ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.run import load_driver
@@ -113,6 +113,14 @@ def test_a_fault_can_be_taken_out_of_the_default(project, capsys):
 def test_an_exclusion_that_would_do_nothing_is_refused(project, nemesis):
     with pytest.raises(UsageError):
         project.run(nemesis=[nemesis])
+
+
+def test_a_short_round_still_reaches_every_other_service():
+    services = dict.fromkeys(("web", "cache", "proxy", "worker", "queue"), True)
+    request = ScheduleRequest(1.0, 30, 10, 1, ["default"], round_limit_s=300)
+    lines = [line for line in driver.ScheduleDriver(request, ScheduleCluster(["n1"], services=services)).lines if "role:" in line.target]
+    assert len({line.target for line in lines if line.at[0] < 30}) == len(services)
+    assert lines[-1].at[0] > 250
 
 
 @pytest.fixture
