@@ -17,6 +17,7 @@ from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
 from splitbrain.workloads.set import SetWorkload
+from testkit import virtual_time
 from tests.harness.fake_fault_backend import FakeFaultBackend
 from tests.harness.lagging_database import NODES, LaggingDatabase, PlainTarget
 
@@ -54,9 +55,9 @@ class FailingOver(PlainTarget):
 
 
 def run_schedule(folder, target_class, schedule, time_limit=0.3):
-    """Return the faults and the events of a run."""
+    """Return the faults and the events of a run in virtual time."""
     (folder / "drill.toml").write_text(schedule)
-    return asyncio.run(run_faults(folder, target_class, time_limit=time_limit, schedule=str(folder / "drill.toml")))
+    return virtual_time.run(lambda: run_faults(folder, target_class, time_limit=time_limit, schedule=str(folder / "drill.toml")))
 
 
 async def run_faults(folder, target_class, failover_s=None, **settings):

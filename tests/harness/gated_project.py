@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock
 import tomli_w
 
 from splitbrain import Consequence, Container, Node, Outcome, Survey, View
-from splitbrain.harness.cli.commands import shrink_command
+from splitbrain.harness.cli.commands import look_command, shrink_command
 from splitbrain.harness.cli.commands.run_command import _build_plan
 from splitbrain.harness.cli.commands.series_admission import open_attached_series
 from splitbrain.harness.cli.diagnostics import look
@@ -140,10 +140,11 @@ def imitate_project(tmp_path, monkeypatch):
     # Register the new fault, as its package would.
     classes["novel"] = with_defaults(Novel, FaultDefaults)
     monkeypatch.setattr(fault_gate, "list_registered", lambda kind: FAULTS)
-    for module in (fault_gate, driver_module):
+    for module in (fault_gate, driver_module, look_command):
         monkeypatch.setattr(module, "load_fault_class", classes.__getitem__)
     monkeypatch.setattr("splitbrain.harness.run.setup.is_registered", lambda kind, name: name in classes)
-    monkeypatch.setattr("splitbrain.harness.run.setup.find", lambda kind, name: classes.get(name) or find(kind, name))
+    for module in ("run.setup", "cli.diagnostics.look"):
+        monkeypatch.setattr(f"splitbrain.harness.{module}.find", lambda kind, name: classes.get(name) or find(kind, name))
     return made
 
 

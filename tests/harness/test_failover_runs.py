@@ -5,8 +5,6 @@ import pytest
 from splitbrain.harness.core import readiness
 from tests.harness.failing_over import FailingOver, run_schedule
 
-pytestmark = pytest.mark.timing
-
 CUT = '[[line]]\nname = "cut"\nat = "0s"\nfault = "partition"\ntarget = "primary"\n'
 
 
