@@ -11,19 +11,21 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
-from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT, WriteSample
 from splitbrain.harness.history.keys import has_named_key
 from splitbrain.harness.run.client_worker import ClientWorker
 from splitbrain.harness.store.events import EventLog
 
+log = logging.getLogger(__name__)
 SAMPLED_WORKLOADS = frozenset(f"splitbrain.workloads.{name}" for name in ("set", "write_once", "register", "list_append"))
 KEYS_PER_SAMPLED_KEY = 8
 OLD_WRITES, RECENT_WRITES, EXPOSED_WRITES = 6, 6, 4  # in one round
@@ -69,6 +71,7 @@ class WritePool:
         self._exposed: list[Written] = []  # the last before each injection, which a crash takes first
         self._sizes: dict[Any, int] = {}  # key -> its acknowledged adds
         self._changed: dict[Any, int] = {}  # register -> the index at which its latest change was sent
+        self._unsettled: dict[Any, list[Any]] = {}  # register -> the values of its changes of unknown outcome
         self._removed: set[int] = set()  # elements are unique across a run's sets
 
     def observe(self, op: Op) -> None:
@@ -78,6 +81,8 @@ class WritePool:
                 self._exposed = [*self._exposed, *self._recent[-2:]][-MAX_REMEMBERED:]
         elif op.type == INVOKE:
             self._note_change(op)
+        elif op.type == INFO and (write := self._parse_write(op)) is not None and write.f == "write":
+            self._unsettled.setdefault(write.key, []).append(write.value)
         elif op.type == OK and (write := self._parse_write(op)) is not None and self._may_read(write.key):
             self._remember(write)
 
@@ -93,6 +98,10 @@ class WritePool:
         if write.f == "write":
             return self._changed.get(write.key, 0) < write.index_of_ack
         return write.value not in self._removed and self._sizes.get(write.key, 0) <= MAX_ELEMENTS
+
+    def is_overtaken(self, write: Written, read: Op) -> bool:
+        """Return whether a read of a write's register shows a change of unknown outcome. That may land at any time, so nothing is lost."""
+        return _split_key(read.value)[1] in self._unsettled.get(write.key, ())
 
     def _note_change(self, request: Op) -> None:
         key, value = _split_key(request.value)
@@ -145,20 +154,30 @@ class WriteSampler:
 
     async def watch(self, has_absent_nodes: Callable[[], bool]) -> None:
         """Serve the requests until cancelled, each once the nodes are back."""
-        while True:
-            await self._is_due.wait()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(MAX_REJOIN_WAIT_S):
-                    while has_absent_nodes():
-                        await asyncio.sleep(POLL_S)
-            if not has_absent_nodes():  # else another sample follows: a deposed primary discards its writes only when it rejoins
-                self._is_due.clear()
-            writes = self.pool.choose()
-            for _ in range(MAX_ROUNDS):
-                writes = await self.read_round(writes)
-                await asyncio.sleep(ROUND_PAUSE_S)
-                if not writes or self._is_due.is_set():
-                    break
+        try:
+            while True:
+                await self._is_due.wait()
+                await self._serve_request(has_absent_nodes)
+        except Exception:  # nothing awaits this task, and the verdict does not need it
+            log.exception("no more writes are sampled")
+
+    async def _serve_request(self, has_absent_nodes: Callable[[], bool]) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(MAX_REJOIN_WAIT_S):
+                while has_absent_nodes():
+                    await asyncio.sleep(POLL_S)
+        self._is_due.clear()
+        is_early = has_absent_nodes()
+        writes = self.pool.choose()
+        for _ in range(1 if is_early else MAX_ROUNDS):
+            writes = await self.read_round(writes)
+            await asyncio.sleep(ROUND_PAUSE_S)
+            if not writes or self._is_due.is_set():
+                break
+        if is_early:  # one more sample follows: a deposed primary discards its writes only when it rejoins
+            while has_absent_nodes() and not self._is_due.is_set():
+                await asyncio.sleep(POLL_S)
+            self.request()
 
     async def read_round(self, writes: Sequence[Written]) -> list[Written]:
         """Read the writes on every node, and record the result. Return those that are still undecided."""
@@ -177,7 +196,7 @@ class WriteSampler:
                 sample.present.append(write.index_of_ack)
             elif any(shown):
                 undecided.append(write)
-            else:
+            elif not any(self.pool.is_overtaken(write, reads[write.key]) for reads in answers):
                 sample.missing.append(write.index_of_ack)
         self._events.emit(SAMPLE_EVENT, msgspec.to_builtins(sample))
         return undecided

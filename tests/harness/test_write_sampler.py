@@ -6,9 +6,11 @@ import pytest
 
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.workload import WorkloadContext
+from splitbrain.harness.run import write_sampler
 from splitbrain.harness.run.client_worker import ClientWorker
 from splitbrain.harness.run.write_sampler import WritePool, WriteSampler, can_sample
 from splitbrain.harness.store.events import EventLog
+from splitbrain.workloads.register import RegisterWorkload
 from splitbrain.workloads.write_once import WriteOnceWorkload
 
 WORKLOAD = WriteOnceWorkload(WorkloadContext(["n1", "n2"], 2, "", {}, "linearizable", 1))
@@ -91,3 +93,34 @@ async def test_a_sample_waits_for_the_nodes_to_rejoin(tmp_path):
         while len(events) == 1:
             await asyncio.sleep(0.01)
     watching.cancel()
+
+
+async def test_a_late_write_of_unknown_outcome_is_no_loss(tmp_path):
+    pool, events = WritePool("k", True), EventLog(tmp_path / "events.jsonl")
+    pool.observe(Op(0, 0, 0, "info", "write", {"key": "k1", "value": 0}))
+    worker = ClientWorker(RegisterWorkload(WORKLOAD.context), lambda node: Client({"k1": 0, "k2": 0, "k3": 3}), "n1")
+    await WriteSampler(pool, lambda: [worker], events, 10).read_round(fill(pool, (1, 2, 3), "write").choose())
+    assert (events.seen[-1]["missing"], events.seen[-1]["present"]) == ([2], [3])
+
+
+async def test_a_node_that_stays_away_gets_one_sample_and_another_when_it_is_back(tmp_path, monkeypatch):
+    monkeypatch.setattr(write_sampler, "MAX_REJOIN_WAIT_S", 0.001)
+    monkeypatch.setattr(write_sampler, "ROUND_PAUSE_S", 0.001)
+    sampler, events = make_sampler(tmp_path, {"n1": {}})
+    absent = ["n2"]
+    watching = asyncio.create_task(sampler.watch(lambda: bool(absent)))
+    sampler.request()
+    async with asyncio.timeout(10):
+        for count, go_on in ((2, sampler.request), (3, absent.clear), (4, watching.cancel)):
+            while len(events) < count:
+                await asyncio.sleep(0.01)
+            await asyncio.sleep(0.05)
+            assert len(events) == count
+            go_on()
+
+
+async def test_an_error_that_ends_the_sampling_is_logged(tmp_path, caplog):
+    sampler = WriteSampler(fill(WritePool("", True), [1]), lambda: 1 / 0, EventLog(tmp_path / "events.jsonl"), 1)
+    sampler.request()
+    await sampler.watch(lambda: False)
+    assert "ZeroDivisionError" in caplog.text
