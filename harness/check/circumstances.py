@@ -52,6 +52,7 @@ class RunRecord(NamedTuple):
 
     lines  returns the nodes' log lines between two times
     held   node -> samples of (second, the number of entries that it held)
+    names  injection -> the description of its fault, which may be a candidate for every loss
     """
 
     faults: RunFaults
@@ -60,6 +61,7 @@ class RunRecord(NamedTuple):
     held: Mapping[str, Sequence[tuple[float, int]]]
     suspects: Sequence[Suspect]
     misses: FirstMisses
+    names: Mapping[int, str]
 
 
 class Span(NamedTuple):
@@ -82,7 +84,9 @@ def annotate_causes(
     faults = read_run_faults(history, events, nodes)
     lines = ServiceLines(logs, events).between if logs is not None else lambda begin, end: ()
     misses = FirstMisses(history, results.expected in STRICT_MODELS)
-    run = RunRecord(faults, events, lines, results.convergence.get("held") or {}, list_suspects(faults, events), misses)
+    is_single_node = any(event["event"] == "nodes" and len(event.get("nodes", ())) == 1 for event in events)
+    names = {fault.invoked: _format_fault(fault, faults, is_single_node) for fault in faults.intervals}
+    run = RunRecord(faults, events, lines, results.convergence.get("held") or {}, list_suspects(faults, events), misses, names)
     for loss in (loss for at_end in results.at_end for loss in at_end.lost):
         first, last = loss.ops[:2]  # its first and last acknowledgement
         loss.shrank = _find_shrinks(loss, results.convergence)
@@ -94,7 +98,7 @@ def annotate_causes(
             later = sum(fault.first > last for fault in candidates[1:])
             loss.occasions = [Occasion(loss.count, loss.acknowledged_s, loss.happened, later)]
         if preceding := _find_preceding_faults(first, last, loss, run):
-            loss.after = [_format_fault(fault, run) for fault in preceding]
+            loss.after = [run.names[fault.invoked] for fault in preceding]
             _quote_losing_node(loss, preceding[0].start, history.ops[last].time, run)
     if results.valid is False:
         results.example = _find_earliest_violation(history, run, results)
@@ -142,7 +146,7 @@ def _add_episodes(happened: Happened, candidates: Sequence[FaultInterval], last:
         plays = [play for play in run.faults.plays if play.faults[0].first <= last][-1:]
     happened.episodes = [_describe_play(play, last, run) for play in {play.start: play for play in plays}.values()]
     if plays:
-        happened.beside = [_format_fault(fault, run) for fault in candidates if not get_episode(fault)]
+        happened.beside = [run.names[fault.invoked] for fault in candidates if not get_episode(fault)]
 
 
 def _describe_play(play: Play, last: int, run: RunRecord) -> Episode:
@@ -209,7 +213,7 @@ def _summarize_between(first: int, last: int, candidates: Sequence[FaultInterval
     injections = {fault.invoked for fault in candidates}
     happened = Happened(
         all_down=[down for down in run.faults.all_down if down.from_s * 1e9 <= end and not injections.isdisjoint(down.faults)],
-        faults=[_format_fault(fault, run) for fault in candidates],
+        faults=[run.names[fault.invoked] for fault in candidates],
         kinds=sorted({fault.kind for fault in candidates}),
         primaries=primary_changes,
         wrote=_select_log_lines(begin, end, nodes, candidates, run),
@@ -223,7 +227,7 @@ def _describe_last_fault(position: int, run: RunRecord) -> str:
     """Describe the fault that ended last among those begun before a position. An unverified one may have had an effect too."""
     begun = [fault for fault in run.faults.intervals if fault.first <= position and not fault.skipped]
     fault = max(begun, key=lambda interval: (interval.in_place, interval.last or interval.first), default=None)
-    return "" if fault is None else _format_fault(fault, run) if fault.in_place else f"unverified {format_fault_phrase(fault)}"
+    return "" if fault is None else run.names[fault.invoked]
 
 
 def _select_log_lines(begin: int, end: int, nodes: Collection[str], faults: Sequence[FaultInterval], run: RunRecord) -> list[Wrote]:
@@ -231,11 +235,12 @@ def _select_log_lines(begin: int, end: int, nodes: Collection[str], faults: Sequ
     return select_relevant_lines(run.lines(min([begin, *(fault.start for fault in faults)]), end), nodes, MAX_SHOWN)
 
 
-def _format_fault(fault: FaultInterval, run: RunRecord) -> str:
+def _format_fault(fault: FaultInterval, faults: RunFaults, is_single_node: bool) -> str:
     """Format a fault, noting if it hit the primary: `restart of n1 (10.6 to 11.1 s; n1 was the primary)`."""
-    affected_primaries = run.faults.list_hit_primaries(fault)
+    affected_primaries = faults.list_hit_primaries(fault)
     text = format_fault_phrase(fault)
-    is_single_node = any(event["event"] == "nodes" and len(event.get("nodes", ())) == 1 for event in run.events)
+    if not fault.in_place:
+        return f"unverified {text}"
     if len(affected_primaries) != 1 or is_single_node:
         return text
     return f"{text.removesuffix(')')}; {affected_primaries[0]} was the primary)"
@@ -278,9 +283,7 @@ def _list_faults_throughout(first: int, last: int, loss: Loss, run: RunRecord) -
     lasting = [fault for fault in run.faults.intervals if fault.in_place and not fault.over]
     lasting.sort(key=lambda fault: get_affected_nodes(fault.value).isdisjoint(loss.by))
     return [
-        _format_fault(fault, run)
-        for fault in lasting
-        if fault.certain[0] <= begin and (fault.certain[1] is None or fault.certain[1] >= end)
+        run.names[fault.invoked] for fault in lasting if fault.certain[0] <= begin and (fault.certain[1] is None or fault.certain[1] >= end)
     ]
 
 
@@ -292,7 +295,7 @@ def _list_faults_at_onset(first: int, loss: Loss, run: RunRecord) -> list[str]:
         for fault in run.faults.intervals
         if loss.count >= MIN_LOSSES_FOR_ONSET and fault.in_place and 0 <= onset_ns - fault.start <= ONSET_WINDOW_NS
     ]
-    return [_format_fault(fault, run) for fault in begun]
+    return [run.names[fault.invoked] for fault in begun]
 
 
 def _find_preceding_faults(first: int, last: int, loss: Loss, run: RunRecord) -> list[FaultInterval]:

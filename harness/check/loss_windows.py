@@ -32,6 +32,8 @@ STRICT_MODELS = ("linearizable", "strict-serializable")
 LAG_NS = 1_000_000_000  # what a single node says may be this much out of date
 IN_FLIGHT_NS = 500_000_000  # writes this close to an injection were in flight, or not yet replicated
 MIN_SCATTERED_SERIES, MIN_INTERRUPTED_SHARE = 4, 0.75
+MIN_FRAMED_WRITES = 3  # fewer may begin and end with a fault by chance
+MAX_CHANCE_SPACINGS = 4  # of the pauses between random losses, 98 % are shorter than this many average ones
 
 
 class Dated(NamedTuple):
@@ -70,6 +72,7 @@ class _Dating:
         self.faults = read_run_faults(history, context.events, context.nodes)
         self.suspects = list_suspects(self.faults, context.events)
         self.injections = sorted(suspect.fault.start for suspect in self.suspects)
+        self.elections = sorted(term.start for term in self.faults.terms)
         self.is_strict = context.expected in STRICT_MODELS
         self.final_start = min((phase.start for phase in context.phases if phase.name == "final"), default=inf)
         self.samples: dict[int, list[WriteSample]] = {}  # by the acknowledgement of each write in them
@@ -83,10 +86,14 @@ class _Dating:
     def find_losses(self, gaps: Sequence[Gap], kept: Sequence[int] | None) -> list[Loss]:
         """Return one loss for each list of candidates."""
         all_series = [list(map(self._date, series)) for series in split_into_series(gaps, self.history, kept)]
-        if self._are_scattered(all_series):
-            groups = list(self._group([write for series in all_series for write in series], is_series=False))
+        writes = [write for series in all_series for write in series]
+        are_scattered = self._are_scattered(all_series)
+        if are_scattered:
+            groups = list(self._group(writes, is_series=False))
         else:
             groups = [group for series in all_series for group in self._group(series, is_series=True)]
+        if (are_scattered or len(all_series) == 1) and self._are_steady(writes):
+            groups = [group._replace(may_need_no_fault=True) for group in groups]
         alike: dict[object, list[_Group]] = {}
         for group in groups:
             alike.setdefault((group.candidates or self._count_injections(group.anchor.well), group.may_need_no_fault), []).append(group)
@@ -149,11 +156,28 @@ class _Dating:
 
     def _are_scattered(self, all_series: Sequence[Sequence[Dated]]) -> bool:
         """Return whether there are many series that have nothing to do with the faults of their time. One later fault does that."""
-        interrupted = sum(
-            any(suspect.interrupts(self._list_nodes(series)) for suspect in self._list_at_end(series, self.suspects))
-            for series in all_series
-        )
+        interrupted = sum(map(self._is_tied_to_fault, all_series))
         return len(all_series) >= MIN_SCATTERED_SERIES and interrupted < MIN_INTERRUPTED_SHARE * len(all_series)
+
+    def _is_tied_to_fault(self, series: Sequence[Dated]) -> bool:
+        """Return whether a series ended with a fault that interrupted its nodes, or with any fault with which it also began."""
+        ending, nodes = self._list_at_end(series, self.suspects), self._list_nodes(series)
+        if any(each.interrupts(nodes) for each in ending):
+            return True
+        return len(series) >= MIN_FRAMED_WRITES and any(abs(series[0].acknowledged - each.fault.start) <= IN_FLIGHT_NS for each in ending)
+
+    def _are_steady(self, writes: Sequence[Dated]) -> bool:
+        """Return whether writes that no read ever showed were lost from the load's beginning to its end, as without any fault."""
+        if len(writes) < MIN_SCATTERED_SERIES or any(write.shown > write.acknowledged for write in writes):
+            return False
+        outline, like = self.outline, writes[0].gap.acknowledged
+        times = outline.time[(outline.kind == outline.kind[like]) & (outline.f == outline.f[like]) & (outline.time < self.final_start)]
+        # The last fault may have ended the losses, unless writes that followed it show otherwise.
+        if not len(times) or self._count_injections(int(times[-1]) - IN_FLIGHT_NS) < len(self.injections):
+            return False
+        first, last = writes[0].acknowledged, writes[-1].acknowledged
+        margin = MAX_CHANCE_SPACINGS * (last - first) / (len(writes) - 1)
+        return bool(first - times[0] <= margin and times[-1] - last <= margin)
 
     def _group(self, writes: list[Dated], is_series: bool) -> Iterator[_Group]:
         """Divide writes, which are in order of acknowledgement, among anchors."""
@@ -173,7 +197,7 @@ class _Dating:
             until = min(candidates[0].until, anchor.missed) if candidates else anchor.missed
             members = [write for write in writes if write is anchor or write.well <= anchor.well or write.shown <= until]
             may_need_no_fault = is_series and not self._needs_fault(members, candidates)
-            candidates += [each for each in suspects if each not in candidates and _may_have_erased(each, members)]
+            candidates += [each for each in suspects if _may_have_erased(each, members) and each not in candidates]
             yield _Group(anchor, members, tuple(each.fault.invoked for each in candidates), may_need_no_fault)
             taken = set(map(id, members))
             writes = [write for write in writes if id(write) not in taken]
@@ -192,7 +216,7 @@ class _Dating:
         start = suspect.fault.start
         if start <= write.acknowledged or not suspect.primaries or not suspect.spares((), self.faults.node_count):
             return True
-        return any(start < term.start <= write.missed for term in self.faults.terms)
+        return bisect_right(self.elections, start) < bisect_right(self.elections, write.missed)
 
     def _make_loss(self, groups: Sequence[_Group]) -> Loss:
         largest = max(groups, key=lambda group: len(group.writes))

@@ -14,13 +14,14 @@ from typing import Any, NamedTuple
 from splitbrain.harness.check.causes import DATA_LOSS_EFFECTS, RunFaults, get_effect
 from splitbrain.harness.check.intervals import FaultInterval, get_affected_nodes, get_struck_nodes
 from splitbrain.harness.check.primary_terms import list_primaries_at
+from splitbrain.harness.core.op import INFO
 
 CUTTING_EFFECTS = frozenset({"links", "flap", "pause"})
 LATENT_EFFECT = "disk:damage"  # a damaged file does its harm whenever it is read
 
 
 class Suspect(NamedTuple):
-    """A verified fault, and the time `until` which it could act. `primaries` are those at its injection."""
+    """A fault, and the time `until` which it could act. `primaries` are those at its injection."""
 
     fault: FaultInterval
     until: float
@@ -52,7 +53,7 @@ class Suspect(NamedTuple):
 
 
 def list_suspects(faults: RunFaults, events: Sequence[Mapping[str, Any]]) -> list[Suspect]:
-    """Return a run's verified faults in order, each with the time until which it could act."""
+    """Return a run's faults in order, each with the time until which it could act. One of unknown outcome may have acted too."""
     rejoined: dict[int, dict[str, float]] = {}  # injection -> node -> when it was back
     for event in events:
         if event["event"] == "rejoining":
@@ -60,9 +61,10 @@ def list_suspects(faults: RunFaults, events: Sequence[Mapping[str, Any]]) -> lis
         elif event["event"] == "rejoined":
             rejoined.setdefault(event["of"], {})[event["node"]] = event["time"]
     took_all_down = {index for downtime in faults.all_down for index in downtime.faults}
+    unknown = {call.invoke.index for call in faults.history.calls(nemesis=True) if call.outcome == INFO}
     suspects = []
     for fault in faults.intervals:
-        if not fault.in_place:
+        if not fault.in_place and fault.invoked not in unknown:
             continue
         lifted = inf if fault.end is None or get_effect(fault) == LATENT_EFFECT else fault.end
         until = max([lifted, *rejoined.get(fault.invoked, {}).values()])

@@ -142,7 +142,7 @@ class Loss(msgspec.Struct, omit_defaults=True):
 
     shrank          when nodes' entry counts dropped, the largest drop first
     candidates      the injections of the faults that could have destroyed them, the likeliest first; null if that was not examined
-    may_need_no_fault  no fault met them and no read shows that they were stored, so all candidates may be harmless
+    may_need_no_fault  no read shows that they were stored, and no fault met them or they were lost throughout the load
     happened        these faults, and what else happened in `between_s`
     during          the faults that were in effect at every one of their acknowledgements
     since           the faults that began in the second before the first acknowledgement

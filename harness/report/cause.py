@@ -72,7 +72,7 @@ def _describe_earliest(results: Results, example: Example, shown: Anomaly | None
     # If it came before the first fault and nothing happened then, the next sentence says all.
     if happened or not example.before:
         events = _describe_events(happened, moves=not happened.faults, most=most)
-        yield f"{_describe_onset(example, shown)}: {events}{_suggest_shrink(results, happened)}"
+        yield f"{_describe_onset(example, shown)}: {events}{_suggest_shrink(results, happened, example.type)}"
     if not happened.episodes:
         yield _describe_stale_reads(results) or _describe_other_cases(example, results)
     elif example.before:  # otherwise nothing follows from a common kind of fault: most episodes have a partition or a crash
@@ -111,6 +111,7 @@ def _describe_losses(results: Results, at_end: AtEnd, first: Loss, most: int | N
     """Yield the candidates for the first loss, and then those for the others. The short verdict only sums up many others."""
     others = [loss for loss in at_end.lost if loss is not first]
     is_summed_up = most is not None and len(others) > 1
+    has_hint = False
     for loss in [first] if is_summed_up else [first, *others]:
         subject = "the write" if loss.count == 1 else "the writes"
         if others:
@@ -118,8 +119,9 @@ def _describe_losses(results: Results, at_end: AtEnd, first: Loss, most: int | N
         events = _describe_events(loss.happened, held=not loss.shrank, most=most)
         is_in_doubt = loss.may_need_no_fault and bool(loss.happened.faults)
         if is_in_doubt:
-            events = f"perhaps no fault, since none was active at the last acknowledgement; or {events}"
-        hint = _suggest_shrink(results, loss.happened, is_in_doubt) if loss is first else ""
+            events = f"perhaps no fault, since no read shows that the data was ever kept; or {events}"
+        hint = "" if has_hint else _suggest_shrink(results, loss.happened, "lost-write", is_in_doubt)
+        has_hint |= bool(hint)
         yield f"around the time {subject} disappeared: {events}{hint}"
     if len(others) > 1:
         rest = f"the others disappeared on {len(others)} more occasions (--details)" if is_summed_up else ""
@@ -136,11 +138,14 @@ def _list_candidates(happened: Happened) -> list[str]:
     return [*leading, *episodes, *(fault for fault in happened.beside if fault not in leading)]
 
 
-def _suggest_shrink(results: Results, happened: Happened, is_in_doubt: bool = False) -> str:
+def _suggest_shrink(results: Results, happened: Happened, type_: str, is_in_doubt: bool = False) -> str:
     """Return the end of a sentence with the command that decides among a run's candidates, or "" if there is nothing to decide."""
     if not results.coverage or not (is_in_doubt or len(_list_candidates(happened)) > 1):
         return ""
-    return f"; `splitbrain shrink {shlex.quote(results.path)}` decides"
+    if results.coverage.get("commands"):  # `shrink` refuses to repeat them
+        return "; a run with only one of them decides"
+    option = f" --anomaly {shlex.quote(type_)}" if type_ in results.broken[1:] else ""  # the first one is the default
+    return f"; `splitbrain shrink {shlex.quote(results.path)}{option}` decides"
 
 
 def _describe_episode(episode: Episode) -> str:

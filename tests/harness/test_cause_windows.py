@@ -8,6 +8,7 @@ from splitbrain.harness.check.circumstances import annotate_causes
 from splitbrain.harness.check.known_findings import match_known_finding
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT
+from splitbrain.harness.report.cause import describe_cause
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
@@ -134,3 +135,64 @@ def test_the_end_of_an_outage_does_not_precede_an_earlier_failed_assertion():
     results = Results(1, "", False, anomalies=[outage, assertion])
     annotate_causes(history, context.events, NODES, results)
     assert results.example.type == "failed-assertion"
+
+
+@pytest.mark.parametrize("every", [200, 60])
+def test_losses_throughout_the_load_are_not_blamed_on_the_last_fault_alone(tmp_path, every):
+    run = SimulatedRun().inject("delay", 20, 27, rejoins={"n1": 29.5}, **isolate("n1"))
+    run.add_load(lambda at, node, f, value: LOSE if value % every == 50 else None)
+    results, parts = check(run.store(tmp_path / "run"))
+    assert " when " not in parts["INVALID"] and "no fault" in parts["likely cause"]
+    assert [row.ops for row in results.availability if row.lost] == [[]]
+
+
+def test_scattered_losses_that_cease_with_a_crash_are_blamed_on_it(tmp_path):
+    run = SimulatedRun().inject("power", 15, 16, nodes=NODES)
+    run.add_load(lambda at, node, f, value: LOSE if at < 15 and value % 60 == 50 else None)
+    assert "lost when all nodes" in check(run.store(tmp_path / "run"))[1]["INVALID"]
+
+
+def test_each_mild_fault_answers_for_the_losses_that_began_and_ended_with_it(tmp_path):
+    run = SimulatedRun()
+    for start in (5, 10, 15, 20):
+        run.inject("delay", start, start + 2, **isolate("n1"))
+    results, _ = check(run.add_load(lambda at, *_: LOSE if 5 <= at < 23 and at % 5 < 2 else None).store(tmp_path / "run"))
+    assert [bool(row.lost) for row in results.availability] == [True] * 4
+
+
+def test_a_fault_with_an_unknown_outcome_stays_a_candidate(tmp_path):
+    run = SimulatedRun().inject("power", 10, 11, nodes=NODES)
+    run.ops[-3].type = "info"
+    run.inject("delay", 7, 9.5, **isolate("n1")).add_load(lambda at, *_: LOSE if at < 10 else None)
+    results, parts = check(run.store(tmp_path / "run"))
+    assert " when " not in parts["INVALID"] and "unverified power" in parts["likely cause"]
+    assert all(row.lost == row.lost_in_doubt for row in results.availability)
+
+
+def test_a_fault_that_failed_is_no_candidate(tmp_path):
+    run = SimulatedRun().inject("kill", 15, 16, nodes=NODES)
+    run.ops[-3].type = "fail"
+    run.inject("power", 10, 11, nodes=NODES).add_load(lambda at, *_: LOSE if at < 10 else None)
+    assert check(run.store(tmp_path / "run"))[0].at_end[0].lost[0].happened.kinds == ["power"]
+
+
+def store_two_crashes(folder):
+    """Store a run in which the second crash loses more writes than the first, and only the final reads miss them."""
+    run = SimulatedRun().inject("power", 5, 6, nodes=NODES).inject("kill", 20, 21, nodes=NODES)
+    return run.add_load(lambda at, *_: LOSE if 4 <= at < 5 or 16 <= at < 20 else None).store(folder / "run")
+
+
+def test_the_deciding_command_is_given_if_only_the_second_loss_is_in_doubt(tmp_path):
+    assert "splitbrain shrink" in check(store_two_crashes(tmp_path))[1]["likely cause"].splitlines()[1]
+
+
+def test_shrinking_is_not_offered_for_a_run_with_commands(tmp_path):
+    results, _ = check(store_two_crashes(tmp_path))
+    results.coverage["commands"] = [{"line": 1}]
+    assert "splitbrain shrink" not in str(list(describe_cause(results)))
+
+
+def test_the_deciding_command_shrinks_the_violation_that_was_described(tmp_path):
+    results, parts = check(store_two_crashes(tmp_path))
+    results.broken.insert(0, "duplicate-element")
+    assert "--anomaly lost-write`" in str(list(describe_cause(results))) and "--anomaly" not in parts["likely cause"]
