@@ -80,6 +80,8 @@ def test_a_replay_lasts_as_long_as_the_episodes_did(project):
     assert run(project, str(folder)).time_limit_s == 90
     assert run(project, f"{folder}/plan.toml").is_single_round
     assert run(project, f"{folder}/plan.toml --time-limit 7").time_limit_s == 7
+    (folder / "events.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events[:-1]))  # the run was killed
+    assert run(project, str(folder)).time_limit_s == defaults.ROUND_LIMIT
 
 
 def test_a_running_system_is_not_killed_if_its_survey_omits_that(project):
