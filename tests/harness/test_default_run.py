@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.harness.cli.commands import look_command, run_command
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.core import defaults
+from splitbrain.harness.core import defaults, fault_gate, registry
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EPISODES_EVENT, ScheduleCluster, ScheduleRequest
@@ -98,6 +98,7 @@ def test_no_episode_waits_for_a_failover_that_nothing_would_make(project):
 
 def test_look_offers_the_default_and_no_command_that_damages_existing_files(project, capsys, monkeypatch):
     monkeypatch.setattr(look_command, "probe_possible_faults", lambda *_: None)
+    monkeypatch.setattr(fault_gate, "list_registered", registry.list_registered)  # without the imitation's own fault
     project.survey = IN_MEMORY
     assert main(["look", "--compose", "shop"]) == 0
     *risky, usual = [line for line in capsys.readouterr().out.splitlines() if "splitbrain run " in line]
