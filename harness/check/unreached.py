@@ -46,8 +46,8 @@ def _find_satisfied(results: Results, events: Events) -> set[str]:
 
 def _find_logged(texts: Mapping[str, Sequence[str]], events: Events, logs: Path) -> set[str]:
     """Return the subjects of which a node has logged a text. The start and the shutdown do not count: no checked data depends on them."""
-    phases = {event["phase"]: event["time"] for event in events if event["event"] == "phase"}
-    begin, end = phases.get("fault", 0), phases.get("final", events[-1]["time"])
+    phases: dict[str, int] = {event["phase"]: event["time"] for event in events if event["event"] == "phase"}
+    begin, end = phases.get("fault", 0), phases.get("final", int(events[-1]["time"]))
     lines = ServiceLines(logs, events)
     found: set[str] = set()
     for node in RunLogs(logs):

@@ -109,7 +109,7 @@ class FinalAnswers:
         self.read_only = read_only
         self.given: dict[Hashable, dict[str, Hashable]] = {}  # read -> node -> hash of its answer, or None if it has not answered
         self._fields: dict[Hashable, dict[str, Any]] = {}  # read -> the fields of its invocation, for repeating it
-        self._open: dict[Any, tuple[Hashable, str]] = {}  # process -> (its pending read, the node that was asked)
+        self._open: dict[Any, tuple[bytes, str]] = {}  # process -> (its pending read, the node that was asked)
 
     def observe(self, op: Op) -> None:
         """Record an op of the final phase."""
