@@ -148,11 +148,12 @@ class _Dating:
         return [suspect for suspect in suspects if suspect.can_act(last, last + IN_FLIGHT_NS + 2 * spacing)]
 
     def _list_at_onset(self, series: Sequence[Dated]) -> list[Suspect]:
-        """Return the faults that interrupted the acknowledging nodes just when a series began."""
+        """Return the faults that interrupted the acknowledging nodes just when a series began, unless a sample clears them."""
         if is_first_write(series[0].gap.acknowledged, self.history):
             return []
         near = [suspect for suspect in self.suspects if abs(series[0].acknowledged - suspect.fault.start) <= IN_FLIGHT_NS]
-        return [suspect for suspect in near if suspect.interrupts(self._list_nodes(series))]
+        on_all_nodes = max((write.well for write in series if write.well == write.shown), default=0)  # only that evidence has no lag
+        return [suspect for suspect in near if suspect.until >= on_all_nodes and suspect.interrupts(self._list_nodes(series))]
 
     def _are_scattered(self, all_series: Sequence[Sequence[Dated]]) -> bool:
         """Return whether there are many series that have nothing to do with the faults of their time. One later fault does that."""
@@ -194,7 +195,7 @@ class _Dating:
             anchor = min(writes, key=lambda write: (self._count_injections(write.missed), -write.well))
             candidates = self._select_candidates(suspects, anchor, nodes)
             candidates.sort(key=lambda each: [each.fault.invoked not in sign for sign in (at_end, at_onset, at_end | just_before)])
-            until = min(candidates[0].until, anchor.missed) if candidates else anchor.missed
+            until = candidates[0].until if candidates and candidates[0].until < inf else anchor.missed
             members = [write for write in writes if write is anchor or write.well <= anchor.well or write.shown <= until]
             may_need_no_fault = is_series and not self._needs_fault(members, candidates)
             candidates += [each for each in suspects if _may_have_erased(each, members) and each not in candidates]

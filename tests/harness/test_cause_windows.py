@@ -74,6 +74,14 @@ def test_a_later_kill_of_a_replica_does_not_blur_a_failover(tmp_path):
     assert [(bool(row.lost), row.lost_in_doubt, row.maybe_lost) for row in results.availability] == [(True, 0, 0), (False, 0, 0)]
 
 
+def test_a_deposed_primary_answers_for_what_it_loses_after_the_first_miss(tmp_path):
+    run = SimulatedRun().inject("partition", 5, 8, rejoins={"n1": 15}, **isolate("n1")).inject("pause", 20, 21, nodes=["n2"])
+    run.add_load(lambda at, node, *_: LOSE if node == "n1" and 5 <= at < 15 else None).finish()
+    missing = [next(op.index for op in run.ops if (op.type, op.node) == ("ok", "n1") and op.time > to_ns(6))]
+    run.emit(13, SAMPLE_EVENT, began=to_ns(13), ended=to_ns(13.1), present=[], missing=missing, is_complete=True)
+    assert check(run.store(tmp_path / "run"))[1]["INVALID"].endswith("lost when n1 was isolated")
+
+
 def test_the_cause_begins_with_the_first_loss_and_not_the_largest(tmp_path):
     run = SimulatedRun().inject("partition", 3, 4, **isolate("n1")).inject("power", 20, 21, nodes=NODES)
     run.add_load(lambda at, *_: REFUSE if 3 <= at < 7 else LOSE if at < 20 else None)
