@@ -5,8 +5,8 @@ import pytest
 import splitbrain as sb
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.harness.check.circumstances import annotate_causes
-from splitbrain.harness.check.known_findings import match_known_finding
-from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.check.known_findings import _coincides_with_faults, match_known_finding
+from splitbrain.harness.core.verdict import Anomaly, Example
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT
 from splitbrain.harness.report.cause import describe_cause
 from splitbrain.harness.report.kinds import make_report
@@ -204,3 +204,44 @@ def test_the_deciding_command_shrinks_the_violation_that_was_described(tmp_path)
     results, parts = check(store_two_crashes(tmp_path))
     results.broken.insert(0, "duplicate-element")
     assert "--anomaly lost-write`" in str(list(describe_cause(results))) and "--anomaly" not in parts["likely cause"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "rejoined_s", "can_act"), [("kill", 7, False), ("kill", 16, True), ("kill", None, True), ("truncate", 7, True)]
+)
+def test_a_fault_acts_until_its_node_has_rejoined_and_damage_for_ever(tmp_path, kind, rejoined_s, can_act):
+    run = SimulatedRun().inject(kind, 5, 6, rejoins={"n1": rejoined_s}, nodes=["n1"])
+    results, _ = check(run.add_load(lambda at, *_: LOSE if 14 <= at < 15 else None).store(tmp_path / "run"))
+    assert bool(results.at_end[0].lost[0].candidates) == can_act
+
+
+@pytest.mark.parametrize("is_complete", [True, False])
+def test_where_reads_may_be_stale_only_a_sample_of_all_nodes_ends_a_window(is_complete):
+    run = CulpritRun("empty", 0)
+    for event in run.events:
+        if event["event"] == SAMPLE_EVENT:
+            event["is_complete"] = is_complete
+    history, context = run.finish()
+    context.expected = "eventual"
+    (loss,) = SetFull("keys").check(history, context).at_end[0].lost
+    assert (loss.between_s[1] < run.seconds) == is_complete
+
+
+def test_a_later_kill_of_a_replica_is_a_candidate_if_the_primary_then_changed(tmp_path):
+    run = SimulatedRun().inject("kill", 10, 11, nodes=["n3"])
+    run.emit(0, "primary-changed", primaries=["n1"]).emit(12, "primary-changed", before=["n1"], primaries=["n3"])
+    results, _ = check(run.add_load(lambda at, *_: LOSE if at < 9 else None).store(tmp_path / "run"))
+    assert results.at_end[0].lost[0].happened.kinds == ["kill"]
+
+
+def test_losses_from_the_whole_load_need_a_fault_if_a_read_showed_them(tmp_path):
+    run = SimulatedRun().inject("power", 26, 27, nodes=NODES)
+    run.add_load(lambda at, node, f, value: LOSE if at < 25 and value % 200 == 50 else None)
+    run.add_call(25.5, 25.6, 999, "read", None, "n1", result=list({op.value for op in run.ops if op.f == "add" and op.time <= to_ns(25.5)}))
+    assert [loss.may_need_no_fault for loss in check(run.store(tmp_path / "run"))[0].at_end[0].lost] == [False]
+
+
+@pytest.mark.parametrize(("later_kinds", "is_known"), [(["kill"], False), (["pause"], True)])
+def test_a_known_finding_of_another_anomaly_needs_its_fault_to_have_begun(later_kinds, is_known):
+    results = Results(1, "", False, example=Example("duplicate-element", (1, 2), of=1, later_kinds=later_kinds))
+    assert _coincides_with_faults(results, ["duplicate-element"], ["kill"]) == is_known

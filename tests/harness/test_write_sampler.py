@@ -124,3 +124,32 @@ async def test_an_error_that_ends_the_sampling_is_logged(tmp_path, caplog):
     sampler.request()
     await sampler.watch(lambda: False)
     assert "ZeroDivisionError" in caplog.text
+
+
+async def test_a_sample_closes_its_connections(tmp_path, monkeypatch):
+    closed = []
+    monkeypatch.setattr(Client, "close", lambda client: closed.append(client))
+    sampler, _ = make_sampler(tmp_path, {"n1": {}, "n2": None})
+    await sampler.read_round(sampler.pool.choose())
+    assert len(closed) == 2
+
+
+def test_a_large_set_is_not_read():
+    pool = WritePool("", True)
+    for number in range(write_sampler.MAX_ELEMENTS + 1):
+        pool.observe(Op(number, 0, 0, "ok", "add", number))
+    assert not pool.choose()
+
+
+async def test_an_element_that_is_removed_during_a_sample_is_not_missing(tmp_path):
+    sampler, events = make_sampler(tmp_path, {"n1": {}})
+    writes = sampler.pool.choose()
+    sampler.pool.observe(Op(4, 0, 0, "invoke", "remove", {"key": "k1", "value": 1}))
+    await sampler.read_round(writes)
+    assert events[-1]["missing"] == [2, 3]
+
+
+def test_the_last_write_before_a_fault_is_sampled():
+    pool = fill(WritePool("", True), range(50))
+    pool.observe(Op(50, 0, "nemesis:0", "invoke", "kill", {}))
+    assert 49 in [write.value for write in fill(pool, range(51, 100)).choose()]
