@@ -52,3 +52,12 @@ def announce_decisions(driver: Any, events: EventLog) -> None:
     _print_left_out(driver.left_out | driver.passed_over)
     for warning in format_warnings(driver.dangerous):
         events.emit("warning", {"says": warning})
+    for line in driver.lines:
+        _question_jitter(line.params)
+
+
+def _question_jitter(params: Mapping[str, Any]) -> None:
+    """Print a note for `delay = "100ms"` with `jitter = 10`, which means ten seconds but is hardly meant so."""
+    delay_s, jitter_s = params.get("delay"), params.get("jitter")
+    if isinstance(delay_s, int | float) and isinstance(jitter_s, int | float) and 0 < delay_s < 1 <= jitter_s:
+        print_notices([f'note: a jitter of {jitter_s:g} s is more than its delay; for milliseconds, write jitter = "{jitter_s:g}ms"'])

@@ -25,7 +25,6 @@ from splitbrain.nemeses.schedule.random_values import (
     parse_alternatives,
     parse_number_or_range,
     parse_random_time,
-    upper_bound,
 )
 
 
@@ -43,21 +42,9 @@ def parse_parameters(fault: Fault, given: Mapping[str, Any], location: str, fail
     for name, option in options.items():
         if name in given or option.default is not None:
             merged[name] = _parse_value(option, name, merged[name], f"{location}: {name}", failover_s)
-    _check_jitter_unit(given, merged, location)
     if why := combination_error(fault, merged):
         raise UsageError(f"{location}: {why}", way_out="use another value; `splitbrain list faults` shows the parameters")
     return merged
-
-
-def _check_jitter_unit(given: Mapping[str, Any], parsed: Mapping[str, Any], location: str) -> None:
-    """Raise UsageError for `delay = "100ms"` with `jitter = 10`, which means ten seconds but is hardly meant so."""
-    jitter = str(given.get("jitter", ""))
-    is_delay_in_ms = str(given.get("delay", "")).endswith("ms") and not isinstance(parsed["delay"], str)
-    if is_delay_in_ms and jitter.isdecimal() and int(jitter) > upper_bound(parsed["delay"]):
-        raise UsageError(
-            f"{location}: jitter = {jitter} means {jitter} s, which is more than the delay",
-            way_out=f'write its unit: jitter = "{jitter}ms" or "{jitter}s"',
-        )
 
 
 def canonicalize_parameter(key: str, value: Any, node_aliases: Sequence[Aliases]) -> Any:

@@ -1,4 +1,4 @@
-"""The usual spellings of times and selectors mean what they say, and an ambiguous one is refused."""
+"""The usual spellings of times and selectors mean what they say, and an ambiguous one gets a note."""
 
 from random import Random
 from types import SimpleNamespace
@@ -10,6 +10,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.run.fault_notices import announce_decisions
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 from splitbrain.nemeses.schedule.random_values import ValueRange, parse_random_time
 from tests.nemeses.schedule_drivers import NODES, driver
@@ -53,11 +54,12 @@ def test_pairs_need_no_shape(tmp_path):
     assert driver(tmp_path, text).lines == driver(tmp_path, text + 'shape = "custom"').lines
 
 
-def test_a_jitter_above_the_delay_needs_its_unit(tmp_path):
-    text = DELAY + 'delay = "100ms"\njitter = '
-    with pytest.raises(UsageError, match=r'(?s)\[\[line\]\] 1.*"10ms"'):
-        driver(tmp_path, text + "10")
-    assert [driver(tmp_path, text + each).lines[0].params["jitter"] for each in ('"10ms"', '"10s"', "0.01", "0")] == [0.01, 10, 0.01, 0]
+@pytest.mark.parametrize(("written", "seconds", "is_questioned"), [("10", 10, True), ('"10ms"', 0.01, False), ("0.01", 0.01, False)])
+def test_a_jitter_without_a_unit_means_seconds_and_may_be_questioned(tmp_path, capsys, written, seconds, is_questioned):
+    parsed = driver(tmp_path, f'{DELAY}delay = "100ms"\njitter = {written}')
+    announce_decisions(parsed, SimpleNamespace())
+    assert parsed.lines[0].params["jitter"] == seconds
+    assert ('"10ms"' in "".join(capsys.readouterr())) == is_questioned
 
 
 @pytest.mark.parametrize(("word", "keyword"), [("leader", "primary"), ("replica", "one-replica")])
