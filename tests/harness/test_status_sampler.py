@@ -132,7 +132,7 @@ def test_the_number_of_samples_is_bounded(tmp_path, monkeypatch, time_limit, url
     events = EventLog(tmp_path / "events.jsonl")
 
     async def run():
-        async with sample_statuses(running, SimpleNamespace(healthy=0, time_limit=time_limit, urls=urls), events, tmp_path):
+        async with sample_statuses(running, SimpleNamespace(healthy=0, max_fault_phase_s=time_limit, urls=urls), events, tmp_path):
             await asyncio.sleep(time_limit - 0.01)
 
     virtual_time.run(run)

@@ -182,7 +182,10 @@ def test_the_end_of_several_objects_is_added_up():
     end = AtEnd("add")
     assert end.add({1, 2, 3, 4, 5}, {"n1": [1, 2, 3, 9], "n2": [1]}, ["n1", "n2", "n3"]) == {4, 5}
     assert end.add({6, 7, 8}, {"n2": [6], "n4": [6, 7], "": [6, 7]}, ["n1", "n2"]) == {8}
-    assert end == AtEnd("add", 8, on_no_node=3, on_some_nodes=3, not_on={"n2": 3}, nodes=["n1", "n2", "n4"], unread=["n1", "n3"])
+    assert end == AtEnd(
+        "add", 8, on_no_node=3, on_some_nodes=3, not_on={"n2": 3}, nodes=["n1", "n2", "n4"], unread=["n1", "n3"], behind=end.behind
+    )
+    assert set(end.behind) == {"n2"}
 
 
 def test_a_reason_is_its_headline_detail_and_hint():

@@ -159,7 +159,7 @@ async def test_etcds_quota_stops_every_kind_of_write_but_no_read_or_deletion(etc
     for write in (lambda: client.cas("k", 1, 2), lambda: client.write("k", 1)):
         with pytest.raises(Definite, match="close to its quota"):
             await write()
-    assert await client.read("k") is None and await client.remove("k") == 0
+    assert await client.read("k") is None and await client.remove_prefix("k") == 0
 
 
 @pytest.mark.parametrize(("status", "text", "writes"), [(401, "ACL support disabled", 0), (404, "", 1)])
