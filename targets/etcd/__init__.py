@@ -257,7 +257,12 @@ async def _is_leader(access: Access) -> bool:
 async def _compact(access: Access) -> None:
     with contextlib.closing(EtcdClient(access)) as client:
         await client.open()
-        await client.call("kv/compaction", {"revision": (await client.status())["header"]["revision"], "physical": True})
+        try:
+            await client.call("kv/compaction", {"revision": (await client.status())["header"]["revision"], "physical": True})
+        except Indefinite as error:
+            if "required revision has been compacted" in str(error):  # a compaction through another member came first
+                raise Definite(str(error)) from error
+            raise
 
 
 async def _defragment(access: Access) -> None:

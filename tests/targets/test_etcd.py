@@ -5,6 +5,7 @@ import contextlib
 import signal
 import time
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 import pytest_asyncio
@@ -207,6 +208,16 @@ async def test_errors_are_classified_as_definite_or_indefinite(said):
     client.http = SimpleNamespace(post=post)
     with pytest.raises(ERROR_CLASSES[said], match=said.split(" (")[0]):
         await client.write("k", 1)
+
+
+@pytest.mark.parametrize(("said", "error"), [("mvcc: required revision has been compacted", Definite), ("request timed out", Indefinite)])
+async def test_a_compaction_that_comes_too_late_is_refused_and_not_interrupted(said, error, monkeypatch):
+    access = SimpleNamespace(node=Node("n1", 0), options={"reads": "linearizable"}, endpoint=lambda port: ("", port), timeout_s=1.0)
+    answers = [(200, {"header": {"revision": "5"}}), (400, {"error": f"etcdserver: {said}"})]
+    monkeypatch.setattr(EtcdClient, "open", AsyncMock())
+    monkeypatch.setattr(type(EtcdClient(access).http), "post", AsyncMock(side_effect=answers))
+    with pytest.raises(error, match=said):
+        await Etcd({}).maintenance()["compaction"](access)
 
 
 def test_capabilities_and_options(tmp_path):
