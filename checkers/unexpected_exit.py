@@ -5,6 +5,7 @@ A process that a fault or the teardown killed does not count, since the cluster 
 while its disk was dead or full, or after its files were damaged, because a careful service stops then. One that outlasted a full disk or a
 resource limit may have begun to stop, and gets 2 s to finish. The verdict is `unknown` if the only exits are kills while the whole
 machine was out of memory. A node that leaves the cluster may exit or abort, but not with a segmentation fault or the like.
+Some systems stop a removed member by an abort or a panic, so that is only stated.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from splitbrain.checkers.crashes import Crash, CrashEvidence
 from splitbrain.harness.check.intervals import fault_intervals, format_fault_phrase
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.aliases import format_name_list
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.overload import MEMORY, OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.util.formatting import shorten
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER, LOGGED_MARKER, split_quoted_output
@@ -29,6 +31,7 @@ MAX_EXAMPLES, MAX_KINDS = 8, 20
 MAX_HEADLINE_QUOTE_CHARS = 100
 STOPPING_NS = 2_000_000_000
 KILLED_CODE = 137  # of a container, after SIGKILL
+ABORT_CODES = (-6, 134)  # of a process and of a container, after SIGABRT
 TRAP_SIGNALS = (4, 7, 8, 11)  # Linux's SIGILL, SIGBUS, SIGFPE and SIGSEGV
 TRAP_CODES = frozenset(code for number in TRAP_SIGNALS for code in (-number, 128 + number))  # of a process, and of a container
 
@@ -43,11 +46,13 @@ class UnexpectedExit:
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with a reason and an anomaly for each different crash. Repeats fill the anomalies up to 8."""
-        has_trap = any(event.get("event") == CRASH and event.get("code") in TRAP_CODES for event in context.events)
-        removals = {str(fault.invoked) for fault in fault_intervals(history) if fault.kind == "membership"} if has_trap else set()
-        exits = list(_find_unexcused_exits(context.events, removals))
+        removals = _list_removals(history, context)
+        excused = list(_pair_exits_with_excuses(context.events, removals))
+        exits = [event for event, excuses in excused if not excuses]
+        leaving = [event for event, excuses in excused if excuses and excuses <= removals]
+        remarks = _describe_leaving_crashes(leaving, history, context)
         if not exits:
-            return Verdict(True)
+            return Verdict(True, reasons=remarks)
         shortages = [event for event in context.events if event.get("lacks") == MEMORY]
         if all(_is_killed_during(event, shortages) for event in exits):
             headline = f"{exits[0].get('node')} was killed while the machine was out of memory"
@@ -62,7 +67,30 @@ class UnexpectedExit:
         shown += repeats[: max(0, MAX_EXAMPLES - len(shown))]
         anomalies = [_build_anomaly(crash, evidence, context) for crash in shown]
         reasons = [_build_reason(group, anomaly) for group, anomaly in zip(groups, anomalies, strict=False)]
-        return Verdict(False, anomalies=anomalies, counts={CRASH: len(exits)}, reasons=reasons)
+        return Verdict(False, anomalies=anomalies, counts={CRASH: len(exits)}, reasons=[*reasons, *remarks])
+
+
+def _list_removals(history: History, context: CheckContext) -> set[str]:
+    """Return the ids of the membership faults, if one may excuse an exit."""
+    if not {CRASH, "may-exit"} <= {event.get("event") for event in context.events}:
+        return set()
+    try:
+        return {str(fault.invoked) for fault in fault_intervals(history) if fault.kind == "membership"}
+    except HistoryError:  # other checkers report a damaged history
+        return set()
+
+
+def _describe_leaving_crashes(exits: Sequence[Mapping[str, Any]], history: History, context: CheckContext) -> list[Reason]:
+    """Return one remark if any of these exits of leaving members was an abort, or followed a fatal log line."""
+    if not exits:
+        return []
+    evidence = CrashEvidence(history, context)
+    crashes = [crash for crash in map(evidence.explain, exits) if crash.reason is not None or crash.event.get("code") in ABORT_CODES]
+    if not crashes:
+        return []
+    nodes = format_name_list(sorted({crash.node for crash in crashes}))
+    headline = f"{nodes} crashed during a change of membership, in which a leaving node may exit"
+    return [Reason("crashed-while-leaving", headline, _build_anomaly(crashes[0], evidence, context).message)]
 
 
 def _build_anomaly(crash: Crash, evidence: CrashEvidence, context: CheckContext) -> Anomaly:
@@ -108,22 +136,26 @@ def _describe_exit(event: Mapping[str, Any]) -> str:
     return "; ".join(filter(None, parts))
 
 
-def _find_unexcused_exits(events: Iterable[Mapping[str, Any]], removals: Collection[str] = ()) -> Iterator[Mapping[str, Any]]:
-    """Yield the exit events that no fault excuses. `removals` has the ids of the membership faults."""
+def _pair_exits_with_excuses(
+    events: Iterable[Mapping[str, Any]], removals: Collection[str]
+) -> Iterator[tuple[Mapping[str, Any], set[str]]]:
+    """Yield each exit event with the ids of the faults that excuse it. `removals` has the ids of the membership faults."""
     excuses: dict[str, tuple[frozenset[str], bool]] = {}  # fault id -> its nodes, and whether its damage is permanent
-    stopping: dict[str, int] = {}  # node -> the time until which it may still exit from an error that a fault caused
+    stopping: dict[str, tuple[str, int]] = {}  # node -> a fault id, and until when it may still exit from an error that the fault caused
     for event in events:
         if event.get("event") == "may-exit":
             excuses[event["token"]] = frozenset(event["nodes"]), bool(event["for_good"])
         elif event.get("event") == "may-exit-no-more" and not excuses.get(event["token"], (frozenset(), False))[1]:
             excuses.pop(event["token"], None)
             for node in event.get("running", ()):
-                stopping[node] = event["time"] + STOPPING_NS
+                stopping[node] = event["token"], event["time"] + STOPPING_NS
         elif event.get("event") == "unexpected-exit":
             node = event.get("node", "")
-            was_stopping = node in stopping and event["time"] <= stopping.pop(node)
             excusing = {token for token, (nodes, _) in excuses.items() if node in nodes}
             if event.get("code") in TRAP_CODES:
                 excusing.difference_update(removals)
-            if not was_stopping and not excusing:
-                yield event
+            if node in stopping:
+                token, until = stopping.pop(node)
+                if event["time"] <= until:
+                    excusing.add(token)
+            yield event, excusing

@@ -81,12 +81,17 @@ def test_one_bug_has_one_signature(template):
     assert first.signature == second.signature
 
 
-def check(folder, logged, exits, code=2):
+def check(folder, logged, exits, code=2, is_leaving=False):
     """Check a run in which n1 is killed from 3 to 4 s, and n2 paused from 5 to 6 s. `logged` is (second, text) for the log of n1."""
     run = SimulatedRun().emit(0, "start", wall_ns=0).inject("kill", 3, 4, nodes=["n1"]).inject("pause", 5, 6, nodes=["n2"])
     for at in exits:
         run.emit(at, "unexpected-exit", node="n1", code=code, says="n1 exited; last output: bye")
-    log = run.add_load(lambda *_: None, rate=5).store(folder / "run") / "logs/n1/service.log"
+    run.add_load(lambda *_: None, rate=5)
+    if is_leaving:
+        run.inject("membership", 7, 9, nodes=["n1"]).finish()
+        removal = next(op for op in run.ops if op.f == "membership")
+        run.emit(7, "may-exit", token=str(removal.index), nodes=["n1"], for_good=False)
+    log = run.store(folder / "run") / "logs/n1/service.log"
     log.parent.mkdir(parents=True)
     log.write_text("".join(f"00:00:{at:06.3f} {line}\n" for at, text in logged for line in text.rstrip("\n").split("\n")))
     return sb.check(folder / "run").results
@@ -191,3 +196,12 @@ def test_explain_takes_the_name_of_one_crash(tmp_path, capsys):
     assert "m.go:5" in explained and "m.go:4" not in explained
     with pytest.raises(UsageError, match=second):
         explain_command(tmp_path / "run", CheckRequest(), OutputOptions(anomaly="unexpected-exit-00000000"))
+
+
+@pytest.mark.parametrize(
+    ("code", "output", "is_stated"), [(-6, "", True), (2, OUTPUT["go-apply"], True), (1, "removed", False)], ids=["abort", "panic", "exit"]
+)
+def test_the_crash_of_a_leaving_member_is_stated_but_is_no_violation(tmp_path, code, output, is_stated):
+    results = check(tmp_path, [(8, output)], exits=[8], code=code, is_leaving=True)
+    assert results.valid is True
+    assert ("n1 crashed" in str(build_brief_parts(results))) == is_stated
