@@ -129,6 +129,8 @@ def advise_on_valid_run(results: Results) -> str:
     if not any(facts["exercised"] for facts in _get_faults(results)):
         example = "clients" if results.tested.get("urls") else "partition"
         return f"this says nothing about behavior under faults: run again with faults, such as --nemesis {example}"
+    if "suspicion" in (episodes := results.coverage.get("episodes") or {}):
+        return f"the final reads confirmed no loss: add --time-limit {episodes['needed_s']} to your command to play all episodes"
     has_failed_over = bool((results.coverage.get("power") or {}).get("primary_changes"))
     could_play_episodes = has_failed_over and "episodes" not in results.coverage and not results.tested.get("urls")
     faults = "the episodes of --nemesis default" if could_play_episodes else "other faults (--nemesis)"

@@ -21,7 +21,10 @@ def describe_episodes(facts: Mapping[str, Any], is_brief: bool = False) -> str:
         sentence += f", at a measured failover time of {facts['measured_failover_s']:g} s"
     sentences = [sentence]
     names = f"{len(unplayed)} others" if is_brief and len(unplayed) > MAX_BRIEF_NAMES else ", ".join(unplayed)
-    if "needed_s" in facts:
+    if "suspicion" in facts:
+        sentences.append(f"the run stopped early, because {facts['suspicion']}")
+        sentences.append(f"with --time-limit {facts['needed_s']} it goes on to {names}")
+    elif "needed_s" in facts:
         sentences.append(f"no time for {names}: --time-limit {facts['needed_s']} would cover all")
     elif unplayed:
         sentences.append(f"the run was stopped before {names}")

@@ -254,7 +254,7 @@ class LoadDriver:
         """Go on to the final reads once writes have disappeared. For some loads, nothing else can confirm that."""
         if shows_lost_write(event) and not self.player.is_finished and not self.player.is_last_episode:
             self.view.say("acknowledged writes are missing from every node, so this episode is the last")
-            self.player.end_after_episode()
+            self.player.end_after_episode(f"acknowledged writes seemed to be missing from every node at {event['time'] / 1e9:.1f} s")
 
     def _create_workers(self, driver: Any, recover: Recover) -> dict[Thread, Any]:
         # Each thread has its own `session` dict, which outlives the thread's clients.

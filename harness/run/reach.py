@@ -8,7 +8,8 @@ from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
 from splitbrain.harness.core.followers import is_built_in
 from splitbrain.harness.core.primary_support import explain_no_primary
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.reach import Reach
+from splitbrain.harness.core.reach import REINSTALL_STEP, Reach
+from splitbrain.harness.core.registry import is_registered
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.store.plan import Plan
 
@@ -31,6 +32,8 @@ def describe_reach(target: Target, plan: Plan, node_count: int, unsupported: Col
     for fault in _list_faults(target, plan, node_count):
         if not is_disposable:  # a verdict must not invite these faults on data that somebody needs
             reach.steps[fault] = COPY_STEP
+        elif not is_registered("faults", fault):
+            reach.steps[fault] = REINSTALL_STEP
         else:
             reach.steps[fault] = UNSUPPORTED_STEP if fault in unsupported else f"--nemesis {fault}"
     if "set" in target.workloads and hasattr(target.client_class(), "remove"):

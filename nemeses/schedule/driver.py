@@ -32,7 +32,7 @@ from splitbrain.nemeses.schedule.client_sides import may_block_clients
 from splitbrain.nemeses.schedule.conditions import required_facts
 from splitbrain.nemeses.schedule.episode_generator import EpisodeGenerator
 from splitbrain.nemeses.schedule.episode_player import EpisodePlayer, Slot
-from splitbrain.nemeses.schedule.episodes import Episode, list_features, list_missing_faults, read_episodes
+from splitbrain.nemeses.schedule.episodes import Episode, list_features, list_missing_faults, list_uninstalled_episodes, read_episodes
 from splitbrain.nemeses.schedule.expand import generate_schedule, serialize_faults
 from splitbrain.nemeses.schedule.generator import schedule_generator, thread_name
 from splitbrain.nemeses.schedule.line import Line, ScheduleContext, list_fallbacks, normalize_fault_name
@@ -202,7 +202,9 @@ class ScheduleDriver:
     def _read_file(self, path: Path, cluster: ScheduleCluster) -> tuple[list[Line], list[Episode]]:
         """Return a file's lines and its playable episodes. If it has none of those, the file that it names in `otherwise` replaces it."""
         data, context = load_schedule(path), self._context
-        listed = read_episodes(data, path, context, list_features(cluster, self.faults))
+        features = list_features(cluster)
+        uninstalled = cluster.hooks.difference(self.faults)  # an editable installation keeps the entry points that it began with
+        listed = read_episodes(data, path, context, features - uninstalled)
         missing = {episode.path: list_missing_faults(episode, context) for episode in listed}  # files in two folders may share a name
         playable = [episode for episode in listed if not missing[episode.path]]
         if data.get("otherwise") and not (cluster.elections and playable):
@@ -216,6 +218,7 @@ class ScheduleDriver:
         if data.get("episode") and not listed:
             raise UsageError(f"{path}: this system lacks what each of the episodes `requires`", way_out="use --nemesis default")
         self.left_out_episodes = {episode.name: missing[episode.path] for episode in listed if missing[episode.path]}
+        self.left_out_episodes |= list_uninstalled_episodes(data, path, features, uninstalled)
         self._note_refused_options(table for episode in listed for table in episode.tables)
         return self._read_lines(path), playable
 

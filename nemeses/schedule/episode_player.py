@@ -61,6 +61,7 @@ class EpisodePlayer:
         self._slots, self._context, self._stage = slots, context, stage
         self._is_single_round = is_single_round
         self.is_last_episode = self._is_out_of_time = self.is_finished = False
+        self._suspicion = ""
         self._instant = frozenset(name for name, fault in context.faults.items() if fault.instant)
         self._failovers = FailoverTimer()
         self._writes = WriteMeter(stage.read_only, stage.start_ns)
@@ -86,9 +87,12 @@ class EpisodePlayer:
         """Note that another node claims to be primary."""
         self._failovers.note_new_primary(self._stage.now())
 
-    def end_after_episode(self) -> None:
-        """Begin no further episode. The current one still gets its calm, so that the verdict shows all that it has caused."""
-        self.is_last_episode = True
+    def end_after_episode(self, suspicion: str = "") -> None:
+        """Begin no further episode. The current one still gets its calm, so that the verdict shows all that it has caused.
+
+        `suspicion` is the reason, if that is no confirmed violation. The verdict may then be valid, and must explain the early end.
+        """
+        self.is_last_episode, self._suspicion = True, suspicion
 
     async def play(self) -> None:
         """Play rounds of episodes from the start of the fault phase to its end."""
@@ -111,11 +115,11 @@ class EpisodePlayer:
         for number in range(1) if self._is_single_round else count():
             for position in iterate_round(episodes, Random(f"{self._context.seed} round {number}"), self._stage.now):
                 await self._play_episode(position, self.failover_s)
+                may_repeat = len(self._played) == 1 and not self.is_last_episode
+                if may_repeat and self._stage.measures_failover and self._failovers.has_waited_in_vain:
+                    await self._play_episode(position, SLOW_FAILOVER_FACTOR * self.failover_s)
                 if self.is_last_episode:
                     return
-                is_first = len(self._played) == 1
-                if is_first and self._stage.measures_failover and self._failovers.has_waited_in_vain:
-                    await self._play_episode(position, SLOW_FAILOVER_FACTOR * self.failover_s)
 
     async def _await_opening_writes(self) -> None:
         """Give the first episode some writes to lose. One failover of a slow system may take the rest of the time."""
@@ -182,7 +186,10 @@ class EpisodePlayer:
             "unplayed": list(dict.fromkeys(unplayed)),
             "left_out": reasons,
         }
-        if unplayed and (self._is_out_of_time or self._stage.now() >= self._stage.end_ns):  # a run that was stopped has not lacked time
+        lacked_time = self._is_out_of_time or self._stage.now() >= self._stage.end_ns  # a run that was stopped did not
+        if unplayed and self._suspicion:
+            summary["suspicion"] = self._suspicion
+        if unplayed and (lacked_time or self._suspicion):
             summary["needed_s"] = self._estimate_time_limit(len(unplayed))
         if self._stage.measures_failover and self._failovers.median_s is not None:
             summary["measured_failover_s"] = self._failovers.median_s
@@ -190,9 +197,10 @@ class EpisodePlayer:
 
     def _estimate_time_limit(self, unplayed: int) -> int:
         """Return a time limit that would also cover this many more episodes, at the pace of the run so far."""
-        spent_s = (self._stage.end_ns - self._stage.start_ns) / SECOND
+        spent_s = (min(self._stage.now(), self._stage.end_ns) - self._stage.start_ns) / SECOND
         each_s = TYPICAL_EPISODE_T * self.failover_s
         if self._played:
-            each_s = max(each_s, spent_s / (len(self._played) + 1))  # the next one had begun
+            begun = len(self._played) + (0 if self.is_last_episode else 1)
+            each_s = max(each_s, spent_s / begun)
         needed_s = ESTIMATE_MARGIN * (spent_s + unplayed * each_s)
         return ESTIMATE_STEP_S * math.ceil(needed_s / ESTIMATE_STEP_S)

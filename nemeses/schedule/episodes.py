@@ -24,6 +24,7 @@ import msgspec
 from splitbrain.harness.core.durations import is_time, parse_seconds
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster
+from splitbrain.harness.core.reach import REINSTALL_STEP
 from splitbrain.nemeses.schedule.line import Line, ScheduleContext
 from splitbrain.nemeses.schedule.schedule_file import load_schedule, read_lines, schedule_path
 
@@ -47,10 +48,10 @@ class Episode(NamedTuple):
         return [msgspec.structs.replace(line, loose=True) for line in read_lines(self.tables, str(self.path), context)]
 
 
-def list_features(cluster: ScheduleCluster, faults: Collection[str]) -> set[str]:
+def list_features(cluster: ScheduleCluster) -> set[str]:
     """Return the FEATURES of a system. While its nodes are unknown, it is taken to have several."""
     members = cluster.members or len(cluster.nodes) or MIN_REPLACEABLE_MEMBERS
-    features = {"peers" if members > 1 else "single-node", *cluster.hooks.intersection(faults)}
+    features = {"peers" if members > 1 else "single-node", *cluster.hooks}
     if members < MIN_REPLACEABLE_MEMBERS:
         features.discard("membership")
     if cluster.has_controllers:
@@ -69,6 +70,18 @@ def read_episodes(data: Mapping[str, Any], path: Path, context: ScheduleContext,
         if _read_requirements(table, location).issubset(features):
             episodes.append(_read_episode(table, location, path.parent, context))
     return episodes
+
+
+def list_uninstalled_episodes(
+    data: Mapping[str, Any], path: Path, features: set[str], uninstalled: Collection[str]
+) -> dict[str, list[str]]:
+    """Return name -> what it needs, for the episodes that suit the system but require a fault that is not installed."""
+    needs = {}
+    for table in data.get("episode", []):
+        required = _read_requirements(table, str(path))
+        if required <= features and (faults := sorted(required.intersection(uninstalled))):
+            needs[Path(str(table.get("schedule"))).stem] = [f"{fault}: {REINSTALL_STEP}" for fault in faults]
+    return needs
 
 
 def _read_requirements(table: Mapping[str, Any], location: str) -> set[str]:

@@ -6,6 +6,7 @@ import shlex
 
 import pytest
 
+import splitbrain as sb
 from splitbrain.harness.cli.commands import look_command, run_command
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core import defaults, fault_gate, registry
@@ -21,6 +22,7 @@ from splitbrain.harness.run.live import LiveView
 from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule import driver
 from testkit import virtual_time
+from testkit.checkers.histories_availability import SimulatedRun
 from tests.harness.failing_over import run_faults
 from tests.harness.gated_project import IN_MEMORY, imitate_project
 from tests.harness.lagging_database import PlainTarget
@@ -171,3 +173,16 @@ def test_the_episode_in_which_a_violation_is_confirmed_is_completed_and_is_the_l
 @pytest.mark.parametrize(("missing", "is_complete", "is_lost"), [([2], True, True), ([2], False, False), ([4], True, False)])
 def test_a_sample_ends_the_round_only_if_lag_cannot_explain_it(missing, is_complete, is_lost):
     assert shows_lost_write({"event": SAMPLE_EVENT, "present": [1, 3], "missing": missing, "is_complete": is_complete}) is is_lost
+
+
+def test_a_valid_verdict_explains_a_round_that_ended_at_an_unconfirmed_loss(play_round, monkeypatch, tmp_path):
+    monkeypatch.setattr(WithoutPrimary, "passive_reads", True)
+    monkeypatch.setattr(load_driver, "shows_lost_write", lambda event: event["event"] == EPISODE_EVENT)
+    _, summary, _ = play_round(300)
+    assert summary["played"] == EPISODES[:1] and 10 <= summary["needed_s"] < 300
+    stored = SimulatedRun().inject("pause", 5, 7, nodes=["n3"], episode="first").add_load(lambda *_: None)
+    stored.events.append(summary)
+    verdict = sb.check(stored.store(tmp_path / "stored"))
+    text = " ".join(str(verdict).split())
+    assert verdict.results.valid is True
+    assert "stopped early" in text and summary["suspicion"] in text and f"--time-limit {summary['needed_s']}" in text

@@ -16,6 +16,7 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.run.operator_faults import find_reservations
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan
+from splitbrain.nemeses.schedule import driver as schedule_driver
 from splitbrain.targets.system_file import build_target_class
 from tests.nemeses.schedule_drivers import driver, make_driver
 
@@ -41,6 +42,13 @@ def test_hooks_are_played_on_created_nodes_and_elsewhere_only_if_named():
 def test_a_target_without_hooks_is_not_told_of_their_episodes():
     made = schedule("quorum_store")
     assert HOOKS.isdisjoint(made.asked) and not made.left_out_episodes
+
+
+def test_an_episode_whose_fault_is_not_installed_is_named_as_left_out(monkeypatch):
+    faults = {name: fault for name, fault in schedule("etcd").faults.items() if name != "maintenance"}
+    monkeypatch.setattr(schedule_driver, "load_faults", lambda _: faults)
+    (need,) = schedule("etcd").left_out_episodes["interrupted-maintenance"]
+    assert "install" in need and not schedule("quorum_store").left_out_episodes
 
 
 def test_no_member_is_replaced_where_a_correct_system_could_lose_data():
