@@ -94,12 +94,23 @@ def _add_names(cost: FaultCost, run: Run, group: Group) -> None:
         cost.fault += f" + {unnamed} more"
         cost.occasion = f"{format_count(len(group.faults), 'fault')} overlapped"
         cost.steps = [name_fault(fault, run.node_count) for fault in group.faults]
-        episodes = set(map(get_episode, group.faults))
-        if len(episodes) == 1 and (episode := episodes.pop()):  # its name says more than one of its faults
-            kinds = ", ".join(dict.fromkeys(fault.kind for fault in group.faults))
-            cost.fault, cost.occasion = f"episode {episode}", f"the episode {episode} ({kinds}) ran"
+        _name_after_episode(cost, run, group)
     hit = (find_victims(fault, run.context.nodes).intersection(run.list_primaries(fault.start)) for fault in group.faults)
     cost.primaries = sorted(set[str]().union(*hit))
+
+
+def _name_after_episode(cost: FaultCost, run: Run, group: Group) -> None:
+    """Rename a row whose faults all belong to one play of an episode. That name says more than one of the faults."""
+    injections = set(cost.ops)
+    plays = [play for play in run.plays if any(fault.invoked in injections for fault in play.faults)]
+    if len(plays) != 1:
+        return
+    (play,) = plays
+    if any(get_episode(fault) != play.name for fault in group.faults):
+        return
+    share = "" if all(fault.invoked in injections for fault in play.faults) else "part of "
+    kinds = ", ".join(dict.fromkeys(fault.kind for fault in group.faults))
+    cost.fault, cost.occasion = f"{share}episode {play.name}", f"{share}the episode {play.name} ({kinds}) ran"
 
 
 def _join_phrases(phrases: list[str], separator: str) -> str:

@@ -8,6 +8,7 @@ from typing import Any
 from splitbrain.checkers.availability.outages import Observation
 from splitbrain.checkers.availability.silences import list_silences
 from splitbrain.checkers.availability.spans import NEVER, SECOND, Span, join_spans
+from splitbrain.harness.check.episodes import list_plays
 from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
 from splitbrain.harness.check.primary_terms import find_primary_terms, list_primaries_at
 from splitbrain.harness.check.protocol import CheckContext
@@ -30,6 +31,7 @@ class Run:
         intervals = fault_intervals(history)
         failed = {call.invoke.index for call in history.calls(nemesis=True) if call.outcome == FAIL}
         self.faults = [fault for fault in intervals if not fault.skipped and (fault.invoked not in failed or fault.evidence.get("ran"))]
+        self.plays = list_plays(self.faults, context.events)
         self.terms = find_primary_terms(context.events, intervals)
         self.node_count = len(self.get_field("nodes", "nodes", context.nodes))
         self.failover_s = float(self.get_field("failover", "T", 1.0))

@@ -71,8 +71,6 @@ def find_diverged_nodes(all_counts: Sequence[AtEnd]) -> list[str]:
 
 def may_only_be_late(all_counts: Sequence[AtEnd]) -> bool:
     """Return whether data is missing, but all of it is on some node, which may yet pass it on. That must not be called lost."""
-    if find_diverged_nodes(all_counts):
-        return False
     return any(counts.on_some_nodes for counts in all_counts) and not any(counts.on_no_node for counts in all_counts)
 
 

@@ -1,8 +1,8 @@
 """The rule that relates a violation to faults: only those that could act within its window are candidates.
 
 A violation's *window* lasts from the last evidence that all was well to the first wrong observation. A fault can act from its injection
-until its nodes have rejoined. The headline, the table of costs and the likely cause all rest on the candidates; what else is known only
-orders them. Times are in ns since the start of the run.
+until its nodes have rejoined or were removed. The headline, the table of costs and the likely cause all rest on the candidates; what else
+is known only orders them. Times are in ns since the start of the run.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from splitbrain.harness.check.causes import DATA_LOSS_EFFECTS, RunFaults, get_ef
 from splitbrain.harness.check.intervals import FaultInterval, get_affected_nodes, get_struck_nodes
 from splitbrain.harness.check.primary_terms import list_primaries_at
 from splitbrain.harness.core.op import INFO
+from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED, Change
 
 CUTTING_EFFECTS = frozenset({"links", "flap", "pause"})
 LATENT_EFFECT = "disk:damage"  # a damaged file does its harm whenever it is read
@@ -54,12 +55,7 @@ class Suspect(NamedTuple):
 
 def list_suspects(faults: RunFaults, events: Sequence[Mapping[str, Any]]) -> list[Suspect]:
     """Return a run's faults in order, each with the time until which it could act. One of unknown outcome may have acted too."""
-    rejoined: dict[int, dict[str, float]] = {}  # injection -> node -> when it was back
-    for event in events:
-        if event["event"] == "rejoining":
-            rejoined.setdefault(event["of"], {}).update(dict.fromkeys(event["nodes"], inf))
-        elif event["event"] == "rejoined":
-            rejoined.setdefault(event["of"], {})[event["node"]] = event["time"]
+    rejoined = _read_absence_ends(events)
     took_all_down = {index for downtime in faults.all_down for index in downtime.faults}
     unknown = {call.invoke.index for call in faults.history.calls(nemesis=True) if call.outcome == INFO}
     suspects = []
@@ -71,6 +67,21 @@ def list_suspects(faults: RunFaults, events: Sequence[Mapping[str, Any]]) -> lis
         primaries = frozenset(list_primaries_at(faults.terms, fault.start))
         suspects.append(Suspect(fault, until, get_struck_nodes(fault.value), primaries, fault.invoked in took_all_down))
     return suspects
+
+
+def _read_absence_ends(events: Sequence[Mapping[str, Any]]) -> dict[int, dict[str, float]]:
+    """Return injection -> node -> when it was back, or was removed and so would never be."""
+    ends: dict[int, dict[str, float]] = {}
+    for event in events:
+        if event["event"] == "rejoining":
+            ends.setdefault(event["of"], {}).update(dict.fromkeys(event["nodes"], inf))
+        elif event["event"] == "rejoined":
+            ends.setdefault(event["of"], {})[event["node"]] = event["time"]
+        elif event["event"] == NODE_CHANGED and event["change"] == Change.REMOVED:
+            for by_node in ends.values():
+                if by_node.get(event["node"]) == inf:
+                    by_node[event["node"]] = event["time"]
+    return ends
 
 
 def select_candidates(suspects: Iterable[Suspect], begin: float, end: float, nodes: Collection[str]) -> list[Suspect]:

@@ -138,9 +138,14 @@ def _list_candidates(happened: Happened) -> list[str]:
     return [*leading, *episodes, *(fault for fault in happened.beside if fault not in leading)]
 
 
+def has_several_candidates(happened: Happened) -> bool:
+    """Return whether the evidence leaves alternatives. No line of a verdict may then state one of them, or all together, as the cause."""
+    return len(_list_candidates(happened)) > 1
+
+
 def _suggest_shrink(results: Results, happened: Happened, type_: str, is_in_doubt: bool = False) -> str:
     """Return the end of a sentence with the command that decides among a run's candidates, or "" if there is nothing to decide."""
-    if not results.coverage or not (is_in_doubt or len(_list_candidates(happened)) > 1):
+    if not results.coverage or not (is_in_doubt or has_several_candidates(happened)):
         return ""
     if results.coverage.get("commands"):  # `shrink` refuses to repeat them
         return "; a run with only one of them decides"
@@ -232,7 +237,7 @@ def _describe_events(happened: Happened, *, moves: bool = True, held: bool = Tru
     `moves` says whether to include changes of primary, and `held` whether to add how many entries the nodes had then.
     """
     candidates = _list_candidates(happened)
-    if len(candidates) > 1:
+    if has_several_candidates(happened):
         named = candidates[:most]
         omitted = len(candidates) - len(named) + (0 if happened.episodes else happened.others)
         more = f"; or {omitted} more (--details)" if omitted else ""

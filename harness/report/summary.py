@@ -207,15 +207,23 @@ def _describe_lagging_replicas(results: Results, can_catch_up: bool) -> Iterator
         is_explained_below = bool(difference)
         meaning = [HARMLESS_WAIT] if is_valid and not is_explained_below else []
         yield "final wait", [*describe_final_wait(results.final_reads), *meaning]
-    if diverged := find_diverged_nodes(results.at_end):
-        yield "replicas", f"{' and '.join(diverged)} have diverged: each has data that the other lacks"
-    if may_only_be_late(results.at_end) and can_catch_up:
-        option = name_wait_option(results)
-        advice = f": a longer {option} would show that" if option else ""
-        yield "replicas", f"another node has what is missing, so it may only be late{advice}"
+    yield "replicas", _describe_partly_missing_data(results, can_catch_up)
     if difference:
         meaning = [HARMLESS_DIFFERENCE] if is_valid else []
         yield "replicas", [f"still differ: {difference}", *meaning]
+
+
+def _describe_partly_missing_data(results: Results, can_catch_up: bool) -> str:
+    """Say whether replicas that lack data have diverged or are behind. Waiting may resolve both: some stores merge only once a minute."""
+    may_resolve = can_catch_up and may_only_be_late(results.at_end)
+    option = name_wait_option(results) if may_resolve else ""
+    if diverged := find_diverged_nodes(results.at_end):
+        advice = f"; a longer {option} may let them merge" if option else ""
+        return f"{' and '.join(diverged)} have diverged: each has data that the other lacks{advice}"
+    if not may_resolve:
+        return ""
+    advice = f": a longer {option} would show that" if option else ""
+    return f"another node has what is missing, so it may only be late{advice}"
 
 
 def _describe_url_scope(results: Results) -> str:

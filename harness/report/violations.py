@@ -13,7 +13,7 @@ from splitbrain.harness.check.inside import INSIDE_TYPES
 from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Loss, Reason
-from splitbrain.harness.report.cause import LOCK_ANOMALY_PREFIX, needs_no_fault
+from splitbrain.harness.report.cause import LOCK_ANOMALY_PREFIX, has_several_candidates, needs_no_fault
 from splitbrain.harness.report.crashes import CRASH
 from splitbrain.harness.report.fault_costs import describe_occasion
 from splitbrain.harness.report.headline import MAX_HEADLINE_CHARS
@@ -115,6 +115,8 @@ def find_losing_fault(results: Results) -> FaultCost | None:
     if row is None or not 0 < len(row.ops) <= MAX_HEADLINE_FAULTS:
         return None
     if any(loss.may_need_no_fault for loss in losses[0].lost):
+        return None
+    if len(row.ops) > 1 and any(has_several_candidates(loss.happened) for loss in losses[0].lost):  # one may be a bystander
         return None
     candidates = {injection for loss in losses[0].lost for injection in _list_candidates(loss, results.availability)}
     return row if candidates == set(row.ops) else None

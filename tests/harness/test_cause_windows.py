@@ -6,6 +6,7 @@ import splitbrain as sb
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.harness.check.circumstances import annotate_causes
 from splitbrain.harness.check.known_findings import _coincides_with_faults, match_known_finding
+from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED
 from splitbrain.harness.core.verdict import Anomaly, Example
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT
 from splitbrain.harness.report.cause import describe_cause
@@ -65,6 +66,13 @@ def test_a_bystander_comes_after_the_power_cut(tmp_path):
     assert cause.index("power") < cause.index("delay")
 
 
+@pytest.mark.parametrize("episode", ["", "blackout"])
+def test_the_headline_names_overlapping_faults_only_if_the_cause_does_not_offer_them_as_alternatives(tmp_path, episode):
+    run = SimulatedRun().inject("delay", 0, 20, episode=episode, **isolate("n1")).inject("power", 8, 9, nodes=NODES, episode=episode)
+    _, parts = check(run.add_load(lambda at, *_: LOSE if at < 8 else None).store(tmp_path / "run"))
+    assert (" when " in parts["INVALID"], "; or " in parts["likely cause"]) == (bool(episode), not episode)
+
+
 def test_a_later_kill_of_a_replica_does_not_blur_a_failover(tmp_path):
     run = SimulatedRun().inject("partition", 5, 15, **isolate("n1")).inject("kill", 20, 23, nodes=["n3"])
     run.emit(0, "primary-changed", primaries=["n1"]).emit(12, "primary-changed", before=["n1"], primaries=["n2"])
@@ -116,7 +124,9 @@ def store_replicas(folder, held, powered_off=("n3",), missed_at=None):
 
 @pytest.mark.parametrize(("on_others", "has_diverged"), [([1], True), ([1, 2], False)])
 def test_replicas_that_each_lack_something_are_not_late(tmp_path, on_others, has_diverged):
-    text = check(store_replicas(tmp_path, [[2], on_others, on_others]))[1]["replicas"]
+    _, parts = check(store_replicas(tmp_path, [[2], on_others, on_others]))
+    text = parts["replicas"]
+    assert "--final-wait" in text and "lost" not in " ".join(parts.values())
     assert ("diverged" in text, "late" in text) == (has_diverged, not has_diverged)
 
 
@@ -245,3 +255,11 @@ def test_losses_from_the_whole_load_need_a_fault_if_a_read_showed_them(tmp_path)
 def test_a_known_finding_of_another_anomaly_needs_its_fault_to_have_begun(later_kinds, is_known):
     results = Results(1, "", False, example=Example("duplicate-element", (1, 2), of=1, later_kinds=later_kinds))
     assert _coincides_with_faults(results, ["duplicate-element"], ["kill"]) == is_known
+
+
+@pytest.mark.parametrize(("node", "removed_s", "can_act"), [("n1", 7, False), ("n1", 16, True), ("n2", 7, True)])
+def test_a_fault_acts_no_longer_once_its_absent_node_is_removed(tmp_path, node, removed_s, can_act):
+    run = SimulatedRun().inject("kill", 5, 6, rejoins={"n1": None}, nodes=["n1"])
+    run.emit(removed_s, NODE_CHANGED, node=node, change="removed", basis="api", took_s=0, says="")
+    results, _ = check(run.add_load(lambda at, *_: LOSE if 14 <= at < 15 else None).store(tmp_path / "run"))
+    assert bool(results.at_end[0].lost[0].candidates) == can_act

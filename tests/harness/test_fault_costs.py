@@ -188,3 +188,15 @@ def test_a_broken_invariant_is_quoted_beside_worse_findings(tmp_path, others):
     results.counts |= dict.fromkeys([*others, "broken-invariant"], 4)
     report = make_report(results)
     assert all("term=4, and term=0" in str(parts) for parts in (report.list_brief_parts(), report.list_parts()))
+
+
+@pytest.mark.parametrize(("beginnings", "name"), [([2], "part of episode long"), ([2, 11], "episode long")])
+def test_a_row_says_if_it_covers_only_part_of_an_episode(tmp_path, beginnings, name):
+    run = SimulatedRun()
+    for at in beginnings:
+        run.emit(at, "episode", name="long", T=1)
+    for start in (3, 12):
+        for kind in ("pause", "clock", "slow_cpu"):
+            run.inject(kind, start, start + 2, nodes=["n2"], episode="long")
+    results = sb.check(run.add_load(lambda *_: None).store(tmp_path / "run")).results
+    assert [row.fault for row in results.availability if row.ops] == [name, name]
