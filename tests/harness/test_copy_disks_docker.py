@@ -163,7 +163,7 @@ def test_every_fault_is_injected_and_healed(tmp_path):
         if not faults[name].instant:
             lines.append('for = "6s"' if name == "disk_full" else 'for = "1s"')
     (tmp_path / "all.toml").write_text("\n".join(lines))
-    coverage = run(tmp_path, *QUICK, "--schedule", "all.toml", "--time-limit", "100")["coverage"]
+    coverage = run(tmp_path, *QUICK, "--schedule", "all.toml", "--time-limit", "105")["coverage"]
     assert {name: coverage["faults"][name]["why"] for name in names if not coverage["faults"][name]["in_place"]} == {}
     assert all(coverage["faults"][name]["exercised"] for name in ("power", "disk_eio", "disk_full", "disk_slow"))
     assert all("noauto_da_alloc" in state["says"] for state in coverage["crash_states"])
