@@ -14,7 +14,7 @@ from splitbrain.harness.experiments.search import capacity
 from splitbrain.harness.experiments.search.corpus import SearchRun
 from splitbrain.harness.experiments.search.coverage import describe_coverage
 from splitbrain.harness.experiments.search.loop import SearchLoop, SearchSettings
-from splitbrain.harness.experiments.search.strategies import COMPOSED, EPISODES, MUTATED, STREAMS
+from splitbrain.harness.experiments.search.strategies import COMPOSED, EPISODES, MUTATED, STREAMS, TURNS
 from splitbrain.harness.store.plan import Plan, locate_compose_files, write_plan
 from splitbrain.harness.testing import calls
 from splitbrain.harness.testing.pytest_plugin import _resolve_compose
@@ -69,7 +69,7 @@ def test_a_search_of_copies_has_the_strategies_of_created_nodes_and_reports_over
     loop.corpus.add(SearchRun(1, 0, "", [kill], 1, ["x"], 1, 1.0, True, nodes=roles, serving=["n2", "n3"], overloaded_s=9))
     chooser.tried = {move.name for move in chooser.moves.moves}
     assert {chooser.choose(number).strategy for number in range(1, 13)} == {EPISODES, COMPOSED, MUTATED, STREAMS}
-    targets = str([line["target"] for number in range(12, 600, 12) for line in chooser.choose(number).made.lines])
+    targets = str([line["target"] for number in range(12, 600, len(TURNS)) for line in chooser.choose(number).made.lines])
     assert "n3" in targets and "n1" not in targets
     assert any("overloaded" in line for line in describe_coverage(loop))
 
