@@ -16,6 +16,7 @@ Frames are read and injected on the nodes' ports, which are our ends of their ve
 from __future__ import annotations
 
 import contextlib
+import os
 import socket
 import struct
 import time
@@ -116,6 +117,16 @@ class Resets:
 
     def reset(self, pairs: list[tuple[str, str]], places: dict[str, dict[str, Any]]) -> dict[str, Any]:
         """Reset every established connection between these pairs of nodes at both ends, and return the evidence (see ``FaultPlane``)."""
+        try:
+            return self._reset_pairs(pairs, places)
+        except OSError:
+            # A container that is killed meanwhile loses its namespace. It then counts as stopped, and the others are still reset.
+            gone = {node: {**place, "netns": ""} for node, place in places.items() if _has_lost_namespace(place["netns"])}
+            if not gone:
+                raise
+            return self.reset(pairs, {**places, **gone})
+
+    def _reset_pairs(self, pairs: list[tuple[str, str]], places: dict[str, dict[str, Any]]) -> dict[str, Any]:
         start = time.monotonic()
         ports = {node: ports_of(place["netns"]) for node, place in places.items()}
         node_pairs = {tuple(sorted(pair)) for pair in pairs}
@@ -204,6 +215,16 @@ class Resets:
                 runs = self._blocking_runs([usable[0], usable[0][::-1]])
                 return f"another harness (run {', '.join(runs)}) partitions them" if runs else error.strerror or str(error)
         return ""
+
+
+def _has_lost_namespace(netns: str) -> bool:
+    """Return whether a node's namespace has disappeared. One that we may not look at raises OSError instead."""
+    try:
+        if netns:
+            os.stat(netns)
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+    return False
 
 
 def _describe_published_connections(topology: Topology, caller: str, publisher: str) -> str:
