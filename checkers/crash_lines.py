@@ -43,7 +43,7 @@ _ABORT = _compile_any(
     r"^Kernel pid terminated |^(?:init terminating in do_boot|Runtime terminating during boot) |^\w+_alloc: Cannot ",  # Erlang
 )
 _FATAL = _compile_any(
-    r"(?<![\w-])(?:FATAL|FTL|PANIC|CRITICAL)\b|^F\d{4,8} \d\d:",  # the level of a log line
+    r"(?<![\w-])(?:FATAL|FTL|PANIC|CRITICAL)\b|^F\d{4,8} \d\d:| F> ",  # the level of a log line
     r'(?i:level"?[=:] ?"?(?:fatal|panic)\b|\[fatal\])',
     r"(?i:(?<![\w-])(?:fatal|unrecoverable) (?:error|exception)\b|(?<![\w-])fatal: )",
     r"Segmentation fault|Bus error|Illegal instruction|crashed by signal|\bSIG(?:SEGV|BUS|ILL|FPE|ABRT)\b",

@@ -135,6 +135,8 @@ def _list_candidates(anomaly: Anomaly, span: Span, results: Results, run: RunRec
         lacking = {node for at_end in results.at_end for node in at_end.not_on}
         replicated = begin + LAG_NS
         candidates = [each for each in candidates if each.fault.start <= replicated or not each.spares(lacking, run.faults.node_count)]
+        # More likely than losing it later, they never got it.
+        candidates.sort(key=lambda each: not (each.fault.start <= replicated and each.interrupts(lacking)))
     return [each.fault for each in candidates]
 
 

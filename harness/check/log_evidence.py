@@ -26,7 +26,7 @@ EVENT_PATTERNS = (  # by kind of event; both the kinds and their patterns are or
         r"full resync from|resetting (?:stream|raft|cluster|wal)|autoheal: .*(?:restart|los)",
     ),
     (  # another primary
-        r"\bmaster mode enabled|transition to primary|promote request|became (?:the )?(?:leader|primary)|\bleading - ",
+        r"\bmaster mode enabled|transition to primary|promote request|(?:became|becomes) (?:the )?(?:leader|primary)|\bleading - ",
         rf"\+switch-master|selected new timeline|new (?:\S+ ){{0,3}}?leader\b|{_PRIMARY} (?:changed|elected)|election won",
         rf"(?:becoming|elected|promot\w+|acquired) (?:\S+ ){{0,4}}?{_PRIMARY}\b",
     ),

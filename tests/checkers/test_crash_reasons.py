@@ -205,3 +205,8 @@ def test_the_crash_of_a_leaving_member_is_stated_but_is_no_violation(tmp_path, c
     results = check(tmp_path, [(8, output)], exits=[8], code=code, is_leaving=True)
     assert results.valid is True
     assert ("n1 crashed" in str(build_brief_parts(results))) == is_stated
+
+
+def test_a_fatal_level_of_one_letter_is_recognized():
+    line = "2026-01-01 10:00:33.866 [133] main/103/init.lua F> transaction rolled back during snapshot recovery"
+    assert "snapshot recovery" in find_crash_line([*HARMLESS, line, *DUMP]).quote

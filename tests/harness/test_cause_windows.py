@@ -263,3 +263,9 @@ def test_a_fault_acts_no_longer_once_its_absent_node_is_removed(tmp_path, node, 
     run.emit(removed_s, NODE_CHANGED, node=node, change="removed", basis="api", took_s=0, says="")
     results, _ = check(run.add_load(lambda at, *_: LOSE if 14 <= at < 15 else None).store(tmp_path / "run"))
     assert bool(results.at_end[0].lost[0].candidates) == can_act
+
+
+def test_a_replica_that_was_cut_off_during_a_write_is_likelier_than_a_later_blackout(tmp_path):
+    results, _ = check(store_replicas(tmp_path, [[2], [1, 2], [1, 2]], powered_off=NODES))
+    first, second = results.example.happened.faults
+    assert "partition" in first and "power" in second

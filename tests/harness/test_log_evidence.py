@@ -24,6 +24,7 @@ def select_texts(*texts, nodes=(), most=4):
         ("2026-12-22 12:04:26,328 [myid:2] - WARN  [Q:Learner@1] - Truncating log to get in sync with the leader 0x1", "Truncating log"),
         ("[2026-12-22 12:04:26,328] INFO [Log partition=x-0] Truncating 12 records to offset 7 (kafka.log.Log)", "Truncating 12 records"),
         ("raft2026/12/22 12:06:28 INFO: 710617982594faf5 became leader at term 3", "710617982594faf5 became leader at term 3"),
+        ("candidate becomes leader", "candidate becomes leader"),
         ("2026-12-22 12:04:26.328 UTC [31] LOG:  received promote request", "received promote request"),
         ('{"level":"info","ts":"2026-12-22T12:04:26Z","msg":"8e9e05c5 became leader at term 3"}', "8e9e05c5 became leader at term 3"),
         ("panic: runtime error: index out of range", "panic: runtime error: index out of range"),
