@@ -123,6 +123,11 @@ def _align_within(cells: list[list[str]], max_name_chars: int) -> list[str]:
     return lines
 
 
+def find_worst_row(rows: Sequence[FaultCost]) -> int:
+    """Return the position of the row that cost the most."""
+    return max(range(len(rows)), key=lambda position: _rank(rows[position]))
+
+
 def _rank(row: FaultCost) -> tuple[float, ...]:
     down_s = max((outage.down_s for outage in (row.writes, row.reads) if outage), default=0.0)
     return row.lost or 0, row.too_long, row.maybe_lost, len(row.not_rejoined), down_s, bool(row.new_primary), row.rejoined_s or 0.0

@@ -11,6 +11,7 @@ from splitbrain.harness.core.verdict import Anomaly, Example
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT
 from splitbrain.harness.report.cause import describe_cause
 from splitbrain.harness.report.kinds import make_report
+from splitbrain.harness.report.page.costs import build_cost_table
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun, isolate, to_ns
@@ -269,3 +270,10 @@ def test_a_replica_that_was_cut_off_during_a_write_is_likelier_than_a_later_blac
     results, _ = check(store_replicas(tmp_path, [[2], [1, 2], [1, 2]], powered_off=NODES))
     first, second = results.example.happened.faults
     assert "partition" in first and "power" in second
+
+
+def test_the_page_scrolls_to_the_row_with_the_losses(tmp_path):
+    run = SimulatedRun().inject("pause", 2, 3, nodes=["n2"]).inject("partition", 10, 15, **isolate("n1"))
+    results, _ = check(run.add_load(lambda at, *_: LOSE if 10 <= at < 15 else None).store(tmp_path / "run"))
+    table = build_cost_table(results)
+    assert table.worst and "isolated" in table.rows[table.worst][0]

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.fault_costs import FaultCost, Outage
 from splitbrain.harness.core.util.formatting import escape_line
-from splitbrain.harness.report.fault_costs import describe_precision, describe_steps, list_cost_rows
+from splitbrain.harness.report.fault_costs import describe_precision, describe_steps, find_worst_row, list_cost_rows
 from splitbrain.harness.store.results import Results
 
 WRITES_DOWN, READS_DOWN, REJOINING = LANES = ("writes down", "reads down", "rejoining")
@@ -20,6 +20,7 @@ class CostTable(NamedTuple):
     rows: list[list[str]]
     precision: str
     steps: Sequence[str] = ()
+    worst: int = 0  # the position of the row that the page scrolls to
 
 
 class CostBar(NamedTuple):
@@ -36,7 +37,9 @@ def build_cost_table(results: Results) -> CostTable | None:
     """Return the table, or None if it has no rows."""
     rows = [[escape_line(cell) for cell in row] for row in list_cost_rows(results)]
     steps = [describe_steps(row, results) for row in results.availability]
-    return CostTable(rows[0], rows[1:], escape_line(describe_precision(results)), steps) if len(rows) > 1 else None
+    if len(rows) < 2:
+        return None
+    return CostTable(rows[0], rows[1:], escape_line(describe_precision(results)), steps, find_worst_row(results.availability))
 
 
 def list_cost_bars(costs: Sequence[FaultCost], stop_s: float) -> Iterator[CostBar]:

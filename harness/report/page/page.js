@@ -3,6 +3,15 @@
 const TEXT_COLOURS = ["text_color", "label_text_color", "major_label_text_color", "axis_label_text_color"];
 const getAxis = () => Bokeh.documents[0].get_model_by_name("time");
 
+// Scrolls the table of costs to its worst row. The first rows are often harmless.
+function showWorstCost() {
+  const box = document.querySelector("#costs .scroll");
+  if (!box) return;
+  const row = box.querySelector("tbody").rows[box.dataset.worst];
+  if (row.offsetTop + row.offsetHeight > box.clientHeight) box.scrollTop = row.offsetTop - box.querySelector("thead").offsetHeight;
+}
+showWorstCost();
+
 // Gives each fault's bar the longest of its labels that fits, again after every zoom or change of width.
 function labelFaults(plot, source) {
   if (!source) return;
