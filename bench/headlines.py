@@ -88,7 +88,7 @@ def _describe_power() -> Iterator[Headline]:
     if untuned := read_untuned_rows():
         missed = sum(row["outcome"] == VALID for row in untuned)
         lines.append(
-            f"Real bugs can be harder. On real systems with a known bug, {missed} of {len(untuned)} default runs missed it. "
+            f"Real bugs can be harder. On real systems with a known bug, {missed} of {len(untuned)} default runs of 30 s missed it. "
             "These were hard cases: runs that were tuned for each bug also missed it, or rarely showed it."
         )
     yield Headline("Bugs found without tuning", "power.md", result, lines)

@@ -68,7 +68,8 @@ def test_a_search_of_copies_has_the_strategies_of_created_nodes_and_reports_over
     kill, roles = {"at": "1s", "for": "1s", "fault": "kill", "target": ["n2"]}, {"n1": "app", "n2": "db1", "n3": "db2"}
     loop.corpus.add(SearchRun(1, 0, "", [kill], 1, ["x"], 1, 1.0, True, nodes=roles, serving=["n2", "n3"], overloaded_s=9))
     chooser.tried = {move.name for move in chooser.moves.moves}
-    assert {chooser.choose(number).strategy for number in range(1, 13)} == {EPISODES, COMPOSED, MUTATED, STREAMS}
+    assert {chooser.choose(number).strategy for number in range(1, 13)} == {EPISODES, COMPOSED, MUTATED}
+    assert chooser.choose(13).strategy == STREAMS
     targets = str([line["target"] for number in range(12, 600, len(TURNS)) for line in chooser.choose(number).made.lines])
     assert "n3" in targets and "n1" not in targets
     assert any("overloaded" in line for line in describe_coverage(loop))

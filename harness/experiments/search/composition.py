@@ -55,6 +55,7 @@ class Moves(NamedTuple):
     failover_s: float
     limit_s: float
     episodes: Sequence[str] = ()
+    has_elections: bool = True
 
     @property
     def faults(self) -> set[str]:
@@ -83,7 +84,8 @@ def discover_moves(plan: Plan) -> Moves:
         selector = {PRIMARY: "the primary"}.get(line["target"], line["target"])
         name = " ".join(filter(None, (line["fault"], line.get("shape"), selector and f"of {selector}")))
         lines_by_move.setdefault(name, []).append(line)
-    return Moves([Move(name, lines) for name, lines in lines_by_move.items()], len(nodes), setup.failover_s, plan.time_limit, episodes)
+    moves = [Move(name, lines) for name, lines in lines_by_move.items()]
+    return Moves(moves, len(nodes), setup.failover_s, plan.time_limit, episodes, setup.has_elections(len(nodes)))
 
 
 def _sample_faults(setup: Setup, nodes: Sequence[str], has_episodes: bool) -> list[dict[str, Any]]:

@@ -2,7 +2,7 @@
 
 A *strategy* is a way to make a schedule. On a system with elections, most runs play episodes (`episodes.py`) or chains (`chains.py`), which
 follow the primary. Composed and mutated schedules have fixed times (`composition.py`, `mutation.py`), so there they only add the faults
-that no episode has. Streams (`streams.py`) get a turn too, and those of chains if no election was seen. For named faults, composed and
+that no episode has. Streams (`streams.py`) get a turn too, and those of chains where there are no elections. For named faults, composed and
 mutated schedules are the whole search.
 """
 
@@ -124,7 +124,7 @@ class ScheduleChooser:
         if turn == CHAINS and not self.no_points and (learned := self.election_lines):
             generated, steps = compose_chains(learned, moves.failover_s, self.plan.time_limit, scores, rng)
             return NextSchedule(generated, steps=steps, strategy=CHAINS)
-        if turn == STREAMS or (turn == CHAINS and not self.election_lines):
+        if turn == STREAMS or (turn == CHAINS and not moves.has_elections):
             streams = compose_streams(moves.faults, moves.failover_s, rng)
             if streams.lines:
                 return NextSchedule(streams, strategy=STREAMS)
