@@ -47,7 +47,7 @@ class Suspect(NamedTuple):
         return tuple(not sign for sign in signs)
 
     def spares(self, nodes: Collection[str], node_count: int) -> bool:
-        """Return whether it struck only a minority without a primary, and touched neither these nodes nor their links."""
+        """Return whether it affected only a minority without a primary, and touched neither these nodes nor their links."""
         if not get_affected_nodes(self.fault.value).isdisjoint(nodes):
             return False
         return 0 < 2 * len(self.struck) < node_count and self.struck.isdisjoint(self.primaries)

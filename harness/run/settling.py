@@ -25,22 +25,22 @@ class PendingFailovers:
 
     def __init__(self, failover_s: float) -> None:
         self._failover_s = failover_s
-        self._lifted_at: dict[frozenset[str], float] = {}  # by the nodes that were struck
+        self._lifted_at: dict[frozenset[str], float] = {}  # by the nodes that were affected
 
     def note_lifted(self, fault: ActiveFault) -> None:
         """Note that a fault has just ended."""
         self._lifted_at[fault.struck] = time.monotonic()
 
     def is_possible(self, primaries: Collection[str], data_nodes: Collection[str]) -> bool:
-        """Return False if the faults of the last failover time struck only a minority of the data nodes, and none that is primary now."""
+        """Return False if the faults of the last failover time affected only a minority of the data nodes, and none that is primary now."""
         recent = [nodes for nodes, lifted_at in self._lifted_at.items() if time.monotonic() - lifted_at < self._failover_s]
         if not recent:
             return False
-        if not primaries or not all(recent):  # it is unknown who leads, or whom a fault struck
+        if not primaries or not all(recent):  # it is unknown who leads, or whom a fault affected
             return True
-        struck = set[str]().union(*recent)
+        affected = set[str]().union(*recent)
         followers = set(data_nodes).difference(primaries)
-        return not struck <= followers or 2 * len(struck) >= len(data_nodes)
+        return not affected <= followers or 2 * len(affected) >= len(data_nodes)
 
 
 class Settling:
