@@ -73,6 +73,7 @@ nav:
   - Guides:
       - guides/copies.md
       - guides/failover.md
+      - guides/application-failover.md
       - guides/changing-nodes.md
       - guides/any-system.md
       - guides/connection-urls.md
