@@ -31,6 +31,7 @@ from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.node_changes import choose_basis
 from splitbrain.harness.core.protocols.target import Node, list_secrets
+from splitbrain.harness.core.util.command_output import find_last_message
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 from splitbrain.nemeses.shared.node_by_node import PROMISED
 
@@ -51,7 +52,7 @@ class Command(Fault):
     options: ClassVar = {
         "run": Option("", "the shell command"),
         "where": Option("node", "run it in the node, or on this machine", ("node", "beside")),
-        "limit": Option("10s", "how long it may take", bounds=(0.1, 50), is_time=True),
+        "limit": Option("10s", "how long it may take", bounds=(0.1, 3600), is_time=True),
         "leaves": Option("", "description of the state that it leaves behind"),
         "promised": PROMISED,
     }
@@ -61,6 +62,10 @@ class Command(Fault):
     def nonsense(params: Mapping[str, Any]) -> str:
         """Return an error message if there is no command to run, otherwise ""."""
         return "" if str(params["run"]).strip() else 'the fault "command" needs a command: run = "..."'
+
+    def count_extra_seconds(self, params: Mapping[str, Any], view: View) -> float:
+        """Return the line's own limit."""
+        return float(params["limit"])
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Raise UsageError: a command cannot be chosen at random."""
@@ -171,7 +176,7 @@ def _failure_message(node: str, node_evidence: NodeEvidence, beside: bool = Fals
     """Return an error message with the exit code and the last line of output."""
     if not beside and NO_SHELL.search(node_evidence["out"] + node_evidence["err"]):
         return f'{node} has no /bin/sh; add where = "beside" to the line, to run the command on this machine'
-    last = (node_evidence["err"].strip() or node_evidence["out"].strip()).rpartition("\n")[2]
+    last = find_last_message(node_evidence["err"]) or find_last_message(node_evidence["out"])
     return f"exit code {node_evidence['code']} in {node}" + (
         f"; {LAST_OUTPUT_MARKER}{escape_file_name(last)[:MAX_LINE_CHARS]}" if last else ""
     )

@@ -21,6 +21,7 @@ client, and a late answer to the write is dropped.
 from __future__ import annotations
 
 import asyncio
+import bisect
 import contextlib
 import gc
 import threading
@@ -35,7 +36,7 @@ import msgspec
 from splitbrain.harness.core.generators.basic import EXHAUSTED, LOG, SLEEP, lift
 from splitbrain.harness.core.generators.core import PENDING, Context, Generator, Thread
 from splitbrain.harness.core.op import COMPLETIONS, FACT, FAIL, INFO, INVOKE, Op
-from splitbrain.harness.run.worker import Worker
+from splitbrain.harness.run.worker import HasLongOperations, Worker
 from splitbrain.harness.store.journal import Journal, NotJson
 
 SECOND = 1_000_000_000
@@ -97,8 +98,7 @@ class Interpreter:
         self.process_of: dict[Thread, int | str] = {thread: thread for thread in threads}
         self.ctx = Context(0, frozenset(threads), threads, self.process_of, clients)
         self.in_flight: dict[Thread, _InFlight] = {}
-        # Timeout queues for clients and for nemeses. Within each, operations have the same timeout, so appending keeps it
-        # sorted by deadline.
+        # Timeout queues for clients and for nemeses, each sorted by deadline.
         self.timeout_queues: tuple[deque[_InFlight], deque[_InFlight]] = (deque(), deque())
         self.done: deque[tuple[_InFlight, Op]] = deque()  # (call, its completion): returned, but not yet recorded
         self.notifications: deque[Op] = deque()
@@ -261,11 +261,12 @@ class Interpreter:
         generator = generator.update(ctx, op)
         is_nemesis = isinstance(thread, str)
         limit_ns = round(getattr(worker, "limit_s", NEMESIS_TIMEOUT_S) * SECOND) if is_nemesis else self.timeout_ns
-        # Only the final heal has a longer limit, and it is the last operation, so the timeout queue stays sorted.
+        if is_nemesis and isinstance(worker, HasLongOperations):
+            limit_ns += round(worker.count_extra_seconds(op) * SECOND)
         flight = _InFlight(op, thread, now + limit_ns)
         self.in_flight[thread] = flight
         if worker.blocking:
-            self.timeout_queues[is_nemesis].append(flight)
+            self._queue_timeout(flight, is_nemesis)
             self._get_blocking_thread(thread).put(flight)
             return generator
         try:
@@ -276,11 +277,17 @@ class Interpreter:
         if isinstance(answer, Op):
             self.done.append((flight, answer))
         else:
-            self.timeout_queues[is_nemesis].append(flight)
+            self._queue_timeout(flight, is_nemesis)
             assert self.loop is not None
             flight.task = self.loop.create_task(answer) if isinstance(answer, CoroutineType) else asyncio.ensure_future(answer)
             flight.task.add_done_callback(partial(self._on_task_done, flight))
         return generator
+
+    def _queue_timeout(self, flight: _InFlight, is_nemesis: bool) -> None:
+        if is_nemesis:
+            bisect.insort(self.timeout_queues[1], flight, key=lambda each: each.deadline)
+        else:  # all clients have the same timeout
+            self.timeout_queues[0].append(flight)
 
     def _run_pseudo_op(self, op: Op, thread: Thread) -> None:
         """Execute a sleep or log operation. These occupy their thread but are not recorded."""

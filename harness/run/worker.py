@@ -6,9 +6,18 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from splitbrain.harness.core.op import Op
+
+
+@runtime_checkable
+class HasLongOperations(Protocol):
+    """A nemesis worker whose operations may need more than the usual timeout."""
+
+    def count_extra_seconds(self, op: Op) -> float:
+        """Return how much longer this operation may take."""
+        ...
 
 
 class Worker(Protocol):

@@ -64,6 +64,11 @@ class NemesisWorker:
         """The timeout for one injection or heal."""
         return scale_limit(NEMESIS_TIMEOUT_S)
 
+    def count_extra_seconds(self, op: Op) -> float:
+        """Return how much longer than `limit_s` this operation may take."""
+        fault = self.clearance.permitted.get(op.f)
+        return 0.0 if fault is None else scale_limit(fault.count_extra_seconds(op.value["params"], self.view))
+
     async def invoke(self, op: Op) -> Op:
         """Execute the operation, and return its completion with the evidence."""
         try:

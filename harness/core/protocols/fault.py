@@ -154,6 +154,9 @@ class FaultDefaults(Defaults, Protocol):
     def nonsense(self, params: Mapping[str, Any]) -> str:
         return ""
 
+    def count_extra_seconds(self, params: Mapping[str, Any], view: View) -> float:
+        return 0.0
+
     @staticmethod
     def in_turn(params: Mapping[str, Any]) -> bool:
         return False
@@ -183,6 +186,7 @@ class Fault(FaultDefaults, Protocol):
     needs(params)     the effects that it needs besides `effect`
     nonsense(params)  why these values, each of them valid, cannot be combined
     in_turn(params)   for a fault that restarts nodes within its own operation: whether they go down one after the other
+    count_extra_seconds(params, view)  how much longer than the usual minute `inject` may take
     """
 
     name: ClassVar[str]

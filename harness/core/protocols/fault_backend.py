@@ -39,6 +39,9 @@ class NodeEvidence(TypedDict, total=False):
     ended_by_itself: bool
     started_after_ms: float
     served_after_s: float
+    began_after_s: float  # its turn in a rolling restart, from the start of the fault
+    ended_after_s: float
+    was_primary: bool  # when its turn began; only with order = "primary-last"
     waits_for: str  # what keeps it down
     # Deleted pods; the lists have the old and the new one.
     pod: list[str]

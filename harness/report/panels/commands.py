@@ -10,6 +10,7 @@ from typing import Any
 
 from splitbrain.harness.check.operator_commands import format_command_name
 from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
+from splitbrain.harness.core.util.command_output import find_last_message
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 from splitbrain.harness.report.panel import Panel, RunData
 
@@ -80,4 +81,4 @@ def _to_one_line(text: str) -> str:
 
 
 def _get_last_line(text: Any) -> str:
-    return _to_one_line(str(text or "").strip().rpartition("\n")[2])[:MAX_LINE_CHARS]
+    return _to_one_line(find_last_message(str(text or "")))[:MAX_LINE_CHARS]
