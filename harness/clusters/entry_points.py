@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import os.path
 import re
 from collections.abc import Collection, Mapping, Sequence
@@ -9,7 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 import msgspec
 
 from splitbrain.harness.clusters.detection import DetectedSystem, find_proxy_program
-from splitbrain.harness.clusters.services import IDLE_PROGRAMS, WEB_PROXIES, get_service_name, list_lasting_programs
+from splitbrain.harness.clusters.services import ADDRESS_MANAGERS, IDLE_PROGRAMS, WEB_PROXIES, get_service_name, list_lasting_programs
 from splitbrain.harness.core.aliases import list_node_aliases, normalize_name, resolve_name
 from splitbrain.harness.core.errors import StartingError, UsageError
 from splitbrain.harness.core.protocols.cluster import ExcludedContainer
@@ -35,6 +36,15 @@ class Via(msgspec.Struct, frozen=True):
     name: str
     port: int | None
 
+    @property
+    def is_address(self) -> bool:
+        """Whether the name is an IPv4 address."""
+        try:
+            ipaddress.IPv4Address(self.name)
+        except ValueError:
+            return False
+        return True
+
 
 class EntryPointRow(msgspec.Struct):
     """An entry point as `look` shows it: the ports that clients may use, and the command that tests the system through each."""
@@ -51,13 +61,13 @@ def parse_via(text: str) -> Via:
     match = VIA_FORMAT.fullmatch(text)
     if match is None or not 0 < int(match["port"] or 1) < 65536:
         hint = "write it like --via haproxy:5432; `splitbrain look` lists a project's entry points"
-        raise UsageError("--via takes the name of one service or container, and optionally a port from 1 to 65535", way_out=hint)
+        raise UsageError("--via takes one service, container or floating IPv4 address, and optionally a port from 1 to 65535", way_out=hint)
     return Via(match["name"], int(match["port"]) if match["port"] else None)
 
 
 def find_entry_program(container: Container) -> str:
     """Return the known proxy or router that runs in the container, or "". A web server counts only if nothing else works there."""
-    programs = list_lasting_programs(container)
+    programs = list_lasting_programs(container) - ADDRESS_MANAGERS
     if len(programs) == 1 and programs <= {*WEB_PROXIES, "mongos"}:
         return programs.pop()
     return find_proxy_program(container)
@@ -121,9 +131,16 @@ def trace_proxies(entry_nodes: Sequence[str], servers: Collection[str], containe
         called = {get_service_name(containers[node_of[name]]) for name in containers[node].calls}
         # Take whole services: at this moment, a scaled one may have a connection to only one of its containers.
         for other, container in containers.items():
-            if get_service_name(container) in called and find_entry_program(container) and other not in (*path, *servers):
+            is_called = get_service_name(container) in called and find_entry_program(container)
+            if (is_called or _is_standby(container, containers[node])) and other not in (*path, *servers):
                 path.append(other)
     return {node: find_entry_program(containers[node]) for node in path}
+
+
+def _is_standby(container: Container, proxy: Container) -> bool:
+    """Return whether a container seems ready to take over a proxy's floating address. Until then, nobody connects to it."""
+    managers = ADDRESS_MANAGERS & list_lasting_programs(container) & list_lasting_programs(proxy)
+    return bool(managers) and container.ports == proxy.ports and find_entry_program(container) == find_entry_program(proxy)
 
 
 def list_entry_points(system: DetectedSystem, containers: Mapping[str, Container], usual_port: int) -> list[EntryPointRow]:

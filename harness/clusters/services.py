@@ -16,6 +16,7 @@ from splitbrain.harness.clusters.detection import PROXIES, DetectedSystem, detec
 from splitbrain.harness.core.protocols.containers import Container
 
 WEB_PROXIES = ("nginx", "traefik", "caddy", "varnishd")
+ADDRESS_MANAGERS = {"keepalived", "ucarp", "vip-manager"}  # these move a floating address between containers
 OTHER_DATABASES = (  # also brokers and caches; a target may not exist for them, or may not detect them
     *("postgres", "mysqld", "mariadbd", "mongod", "mongos", "redis-server", "redis-sentinel", "valkey-server", "memcached", "etcd"),
     *("rabbitmq-server", "nats-server", "mosquitto", "beanstalkd", "cockroach", "clickhouse-server", "influxd", "sqlservr", "scylla"),
@@ -111,7 +112,7 @@ def _classify(container: Container, talks: bool) -> tuple[str, str]:
     if TOOLS.search(f"{container.service} {container.image} {program}".lower()):
         return "tool", program
     lasting = list_lasting_programs(container)
-    if lasting and lasting <= {*WEB_PROXIES, *PROXIES}:
+    if lasting and lasting <= {*WEB_PROXIES, *PROXIES, *ADDRESS_MANAGERS}:
         return "proxy", program
     return "server" if container.ports else "worker" if talks and active else "other", program
 

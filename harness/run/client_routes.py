@@ -44,9 +44,9 @@ class EntryRoutes(ClientRoutes):
         return self.entry.nodes[thread % len(self.entry.nodes)]
 
     def make_access(self, node: str) -> Access:
-        access = super().make_access(node)
         if node not in self.entry.nodes:
-            return access
+            return super().make_access(node)
+        access = self._make_floating_access(node) if self.entry.is_floating else super().make_access(node)
         # To its client, the entry point looks like the system's only server.
         instance = access.node.instance or super().make_access(self.serving[0]).node.instance
         if instance is not None:
@@ -55,6 +55,11 @@ class EntryRoutes(ClientRoutes):
         site: Any = _EntrySite(access.site, entry_node, self.entry.port)
         return access._replace(node=entry_node, site=site, options={**access.options, VIA: self.entry})
 
+    def _make_floating_access(self, node: str) -> Access:
+        access = super().make_access(self.serving[0])
+        site: Any = _FloatingSite(access.site, self.entry.name)
+        return access._replace(node=Node(node, 0, access.node.role, self.entry.name), site=site)
+
     def route_load(self, load: gen.Generator) -> gen.Generator:
         entry_of = {server: self.choose_node(position) for position, server in enumerate(self.serving)}
 
@@ -62,6 +67,26 @@ class EntryRoutes(ClientRoutes):
             return msgspec.structs.replace(op, node=entry_of[op.node]) if op.node in entry_of else op
 
         return gen.map_ops(redirect, load)
+
+
+class _FloatingSite:
+    """A site on which every node has the floating address."""
+
+    def __init__(self, site: Site, address: str) -> None:
+        self._site, self._address = site, address
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._site, name)
+
+    def address(self, node: Node) -> str:
+        """Return the floating address."""
+        return self._address
+
+    listen = address
+
+    def endpoint(self, node: Node, port: int) -> tuple[str, int]:
+        """Return the floating address, which is known to be reachable from this machine."""
+        return self._address, port
 
 
 class _EntrySite:

@@ -13,6 +13,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 
 from splitbrain.harness.clusters.attached.run_data import data_prefix
+from splitbrain.harness.clusters.services import WEB_PROXIES
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError, summarize_error
 from splitbrain.harness.core.protocols.cluster import Emit, Say
 from splitbrain.harness.core.protocols.entry_point import AdaptsToEntryPoint, EntryPoint
@@ -127,7 +128,12 @@ class EntryCheck:
             raise error
 
     def _refuse(self, problem: str, access: Access) -> SetupError:
-        hint = f"name the service and port to which your application writes, and check its backends: docker logs {access.node.label}"
+        hint = "name the service and port to which your application writes, and check its backends"
+        if not self._entry.is_floating:
+            hint += f": docker logs {access.node.label}"
+        if self._entry.proxies.get(access.node.name) in ("", *WEB_PROXIES):  # it is not known to be a database's proxy
+            application = f"if {self._entry.name} is your application, test it with a system file instead of --via"
+            hint = f"{application} (docs/guides/application-failover.md); otherwise {hint}"
         return SetupError(f"--via {self._entry.label} {problem}", NO_FAULTS, hint)
 
     async def _retry(self, request: Request, accesses: Sequence[Access]) -> str:

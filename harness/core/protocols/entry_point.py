@@ -8,6 +8,7 @@ from typing import Any, NamedTuple, Protocol, runtime_checkable
 from splitbrain.harness.core.protocols.target import Access
 
 VIA = "via entry point"  # the key in a client's options that holds the `EntryPoint`; with its spaces, it is no target's option
+FLOATING_NODE = "vip"  # the node of operations that are sent to a floating address, since any container may answer them
 # These give each client a server session of its own, which is reset or closed afterwards.
 SESSION_PROXIES = frozenset({"pgpool", "haproxy", "nginx", "envoy", "traefik"})
 
@@ -16,7 +17,7 @@ class EntryPoint(NamedTuple):
     """Where the load enters a project.
 
     name      as the user gave it, without the port
-    nodes     its containers
+    nodes     its containers, or only FLOATING_NODE if `name` is a floating address
     proxies   node -> program, for those nodes and for the proxies known to be between them and the servers
     servers   the number of servers behind it
     started   when the last of its containers was started, as Unix time
@@ -28,6 +29,16 @@ class EntryPoint(NamedTuple):
     proxies: Mapping[str, str]
     servers: int
     started: float = 0.0
+
+    @property
+    def is_floating(self) -> bool:
+        """Whether it is an address that moves between containers."""
+        return self.nodes == (FLOATING_NODE,)
+
+    @property
+    def containers(self) -> tuple[str, ...]:
+        """The nodes to whose own addresses the load is sent."""
+        return () if self.is_floating else self.nodes
 
     @property
     def label(self) -> str:
