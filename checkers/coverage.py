@@ -100,6 +100,8 @@ class Coverage:
         if left_out := [container for event in context.events if event.get("event") == "left-out" for container in event["containers"]]:
             facts["out_of_reach"] = left_out
         facts |= _omit_proxies(outside, context)
+        if affected := _list_affected(intervals, facts.get("apart", ())):
+            facts["apart_affected"] = affected
         if moved := _find_primary_move(context):
             facts["primary_moved"] = moved
         if idle_events:
@@ -158,6 +160,12 @@ def _omit_proxies(outside: dict[str, Any], context: CheckContext) -> dict[str, A
     if "apart" not in outside:
         return outside
     return outside | {"apart": {node: why for node, why in outside["apart"].items() if node not in proxies}}
+
+
+def _list_affected(intervals: Sequence[FaultInterval], nodes: Iterable[str]) -> list[str]:
+    """Return those of the nodes that a verified and exercised fault selected."""
+    faults = [each.value for each in intervals if each.in_place and each.exercised and isinstance(each.value, dict)]
+    return [node for node in nodes if any(node in (fault.get("nodes") or ()) for fault in faults)]
 
 
 def _describe_other_services(context: CheckContext) -> dict[str, Any]:

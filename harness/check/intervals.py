@@ -115,6 +115,8 @@ def _find_action(fault: FaultInterval, node_count: int) -> tuple[list[str], str]
     struck = sorted(get_struck_nodes(fault.value))
     if fault.kind == "membership" and fault.evidence.get("added"):
         return struck, "added"
+    if fault.kind == "command":
+        return struck, f"given the {_name_kind(fault)}"
     if fault.kind != "partition":
         return struck, PARTICIPLES.get(fault.kind, f"hit by {_name_kind(fault)}")
     if (sides := _find_node_sides(fault.value)) is not None:

@@ -27,6 +27,7 @@ def add_run_facts(results: Results, events: Events, folder: Path) -> None:
     results.cut_short = _describe_early_end(events, folder)
     results.several_primaries = find_several_primaries(events)
     results.left_behind = _collect_messages(events, "left-behind") or _collect_messages(events, "not-removed")
+    results.broken_containers = {event["container"]: event["problem"] for event in events if event["event"] == "left-broken"}
     failures = _collect_messages([event for event in events if not event.get("cut_short")], CRASHED, HOOK_FAILED)
     figures = [event for event in events if event["event"] == "figures" and event["figures"].get("warning")]
     results.warnings = [*failures, *(f"{event['node']} {event['figures']['warning']}" for event in figures)]

@@ -108,7 +108,7 @@ def _lost_data_while_all_down(results: Results) -> bool:
 
 def _list_changed_settings(results: Results) -> list[str]:
     """Return the options that the run changed and that configure the tested system."""
-    changed = [name for name in results.tested.get("options") or () if name not in CONNECTION_OPTIONS]
+    changed = [name for name in results.tested.get("options") or () if name not in {*CONNECTION_OPTIONS, "T"}]  # T only times the faults
     settings = SETTINGS_BY_TARGET.get(str(results.tested.get("target")))
     return changed if settings is None else [name for name in changed if name in settings]
 

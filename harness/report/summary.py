@@ -30,6 +30,7 @@ from splitbrain.harness.report.advice import (
     advise_on_violation,
     list_undecided_checkers,
 )
+from splitbrain.harness.report.broken_containers import describe_broken_containers
 from splitbrain.harness.report.cause import LOG_LABEL, describe_cause, describe_multiple_primaries
 from splitbrain.harness.report.crashes import LAST_FAULT_LABEL, describe_last_fault
 from splitbrain.harness.report.episodes import describe_episodes
@@ -69,7 +70,7 @@ LABEL_COLUMNS = 16  # columns before the text
 OTHERS_LABEL = "also found"
 OUTAGE_LABEL = "outage"
 TABLE_LABEL = "fault costs"  # it is not printed: the table has a heading of its own
-ALERT_LABELS = ("cut short", "two primaries", "not exercised", "final wait", "warning", "left behind", "your data")
+ALERT_LABELS = ("cut short", "two primaries", "not exercised", "final wait", "warning", "left broken", "left behind", "your data")
 COPY_LABEL = "test a copy"
 COMMAND_LABELS = (COPY_LABEL, "replay", "run again", "try again", "try the fix", "full evidence", "crashed data", "details")
 UNWRAPPED_LABELS = (*ALERT_LABELS, *COMMAND_LABELS, "pattern", "to accept", "path")  # they are, or may have, something to copy
@@ -189,6 +190,7 @@ def describe_alerts(results: Results) -> Iterator[Part]:
     yield "cut short", describe_early_end(results)
     yield "never fired", list(results.coverage.get("idle_lines") or ())
     yield "disk", summarize_crash_states(results.coverage.get("crash_states") or ())
+    yield "left broken", describe_broken_containers(results)
     yield "left behind", _describe_leftovers(results)
     is_split = any(period.to_s is None for period in results.several_primaries)
     primaries = [describe_multiple_primaries(results.several_primaries)]
@@ -316,7 +318,8 @@ def describe_system(results: Results) -> str:
     if changed := tested.get("changed"):
         nodes += f" ({', '.join(f'{count} {change}' for change, count in changed.items())})"
     if tested.get("via"):
-        nodes += f", via {tested['via']}"
+        servers = f", {tested['serving']} of them serving" if "serving" in tested else ""
+        nodes += f"{servers}, via {tested['via']}"
     elif "serving" in tested:
         nodes += f", {tested['serving']} of them with clients"
     text = f"{system} with {_describe_options(tested)}; workload {tested['workload']}, {nodes}{hint_at_options(results)}"
@@ -410,7 +413,7 @@ def _describe_coverage(results: Results) -> Iterator[Part]:
     yield "not tested", format_exclusions(_list_untested_faults(coverage))
     if services := coverage.get("application"):
         scope = f"only the database: the application ({', '.join(services)}) got no requests and was not tested"
-        yield "scope", f"{scope}; `splitbrain look` shows how to test it"
+        yield "scope", f"{scope}; a system file tests it: docs/guides/application-failover.md"
     yield "not exercised", "; ".join(coverage.get("not_exercised") or ())
     # Warnings and the reasons for an incomplete verdict have their own parts.
     notes = [note for note in results.notes if note not in results.warnings and note not in results.incomplete]
@@ -465,7 +468,7 @@ def _list_untested_faults(coverage: Mapping[str, Any]) -> list[tuple[str, str]]:
         if not facts["possible"] or not facts["exercised"]:
             untested.append((kind, _explain_untested_fault(kind, facts)))
     untested += [(fault["name"], fault["why"]) for fault in coverage.get("out_of_reach") or ()]
-    untested += (coverage.get("apart") or {}).items()
+    untested += [(node, why) for node, why in (coverage.get("apart") or {}).items() if node not in coverage.get("apart_affected", ())]
     return untested
 
 

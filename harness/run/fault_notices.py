@@ -52,6 +52,8 @@ def announce_decisions(driver: Any, events: EventLog) -> None:
     _print_left_out(driver.left_out | driver.passed_over)
     for warning in format_warnings(driver.dangerous):
         events.emit("warning", {"says": warning})
+    if shortage := driver.describe_time_shortage():
+        print_notices([f"note: {shortage}"])
     for line in driver.lines:
         _question_jitter(line.params)
 

@@ -48,6 +48,7 @@ class Application(ABC):
         self.limits = [f"{each.name} is not part of the test: {each.why}" for each in left_out]  # see `add_limit`
         self.notes = list(self.limits)
         self.left_behind: list[str] = []
+        self.broken_containers: dict[str, str] = {}  # as in `Results`; filled by `close`
         self.sqlite_files: dict[str, list[str]] = {}  # container -> those that it had open for writing when the run began
         self.mysql_logins: dict[str, tuple[str, str]] = {}  # container -> the user and password that its server accepts
         self.embedded_stores: dict[str, set[str]] = {}  # an observed store that gets no messages -> the services that can reach it

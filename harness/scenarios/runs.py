@@ -132,6 +132,7 @@ class ScenarioRun:
             log.services = application.count_services()
             log.notes = application.notes
             log.left_behind = application.left_behind
+            log.broken_containers = application.broken_containers
             with report_write_errors(folder.parent, "the application is as it was"):
                 mark_latest(folder)
             self._say(f"intercepting the connections between {', '.join(log.services)}")

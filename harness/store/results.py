@@ -64,6 +64,7 @@ class Results(msgspec.Struct):
     services           in a Compose project: node -> its service, with its number if the service is scaled
     versions           node -> the version of the system that it reported
     left_behind        what the run changed and could not restore, such as a container that is still down; one sentence each
+    broken_containers  container -> what is wrong with it, for those that were running or healthy before the run and are not afterwards
     cut_short          if it ended early: when and why
     several_primaries  when more nodes than usual claimed to be primary
     unreached          if valid: what the run did not reach, the most valuable first, each with the step that would
@@ -106,6 +107,7 @@ class Results(msgspec.Struct):
     incomplete: list[str] = []
     services: dict[str, str] = {}
     unreached: list[Unreached] = []
+    broken_containers: dict[str, str] = {}
 
     @property
     def names(self) -> dict[str, str]:

@@ -351,6 +351,7 @@ class TrialLog(msgspec.Struct):
     blocked: list[tuple[str, str, int]] = []
     notes: list[str] = []
     left_behind: list[str] = []
+    broken_containers: dict[str, str] = {}
     only: str = ""
     cut_short: str = ""
     seconds: float = 0.0

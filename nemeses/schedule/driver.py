@@ -31,7 +31,7 @@ from splitbrain.nemeses.schedule import blackout
 from splitbrain.nemeses.schedule.client_sides import may_block_clients
 from splitbrain.nemeses.schedule.conditions import required_facts
 from splitbrain.nemeses.schedule.episode_generator import EpisodeGenerator
-from splitbrain.nemeses.schedule.episode_player import EpisodePlayer, Slot
+from splitbrain.nemeses.schedule.episode_player import TYPICAL_EPISODE_T, EpisodePlayer, Slot
 from splitbrain.nemeses.schedule.episodes import Episode, list_features, list_missing_faults, list_uninstalled_episodes, read_episodes
 from splitbrain.nemeses.schedule.expand import generate_schedule, serialize_faults
 from splitbrain.nemeses.schedule.generator import schedule_generator, thread_name
@@ -302,6 +302,14 @@ class ScheduleDriver:
             for index, line in enumerate(self.lines)
             if self.faults[line.fault].effect == "command"
         ]
+
+    def describe_time_shortage(self) -> str:
+        """Return a sentence if the time limit is probably too short for even one episode, or else ""."""
+        episode_s = TYPICAL_EPISODE_T * self._context.failover_s
+        if not self.episodes or self.is_single_round or self.time_limit_s >= episode_s:
+            return ""
+        shortage = f"an episode takes about {episode_s:.0f} s here, so none may be completed within {self.time_limit_s:g} s"
+        return f"{shortage}; all {len(self.episodes)} need about --time-limit {math.ceil(episode_s * len(self.episodes))}"
 
     def strikes(self) -> list[dict[str, Any]]:
         """Return the first injection of each line, in the file format but without times. "instant" says that it takes no `for`.

@@ -171,7 +171,7 @@ async def resolve_selector(spec: Any, view: View, is_episode: bool = False) -> l
     chosen: set[str] = set()
     for name in sorted(names, key=_is_random):  # sizes last, so that "primary and one" gives two nodes
         if name == "primary" and prefixes[-1:] == [["others"]]:  # the others are replicas, also if each shard has a primary
-            chosen.update(_drop_deposed(await _await_claimants(view, view.nodes), view))
+            chosen.update(await find_primaries(view))
         else:
             chosen.update(await _resolve_name(name, view, chosen))
     selected = [node for node in view.nodes if node in chosen]
@@ -189,6 +189,11 @@ async def resolve_selector(spec: Any, view: View, is_episode: bool = False) -> l
                 f"{spec}: {prefix} of {len(selected)} nodes selects no node"
             )
     return selected
+
+
+async def find_primaries(view: View) -> list[str]:
+    """Return the primaries that have not been deposed. Raise NoNodesSelected if none appears in time."""
+    return _drop_deposed(await _await_claimants(view, view.nodes), view)
 
 
 def _prefer_data_nodes(nodes: list[str], view: View) -> list[str]:

@@ -78,6 +78,7 @@ def check_trials(log: TrialLog, path: str) -> Results:
         reasons.insert(0, Reason("data-not-restored", describe_unrestored(log.unrestored_run)))
 
     results = Results(SCHEMA_VERSION, path, _decide_validity(violations, reasons), left_behind=log.left_behind, cut_short=log.cut_short)
+    results.broken_containers = log.broken_containers
     results.set_reasons(*reasons[:1])
     results.anomalies = _build_anomalies(violations, log)
     results.counts = dict(Counter(anomaly.type for anomaly in results.anomalies))

@@ -135,10 +135,13 @@ class SystemReport(msgspec.Struct):
         reach = Survey(reaches=tuple(self.reaches), hidden=tuple(self.hidden), risk=self.risk, warnings=tuple(self.warnings))
         return reach._replace(free_connections=self.free_connections, connections_per_client=self.connections_per_client)
 
-    def describe_writes(self) -> list[str]:
+    def describe_writes(self, lists_statements: bool = True) -> list[str]:
         """Return the lines of `look` about what a run writes."""
         lines = [f"a run writes and then removes {each}" for each in self.writes]
-        lines += ["it does so with:", *(f"  {each}" for each in self.statements)] if self.statements else []
+        if self.statements and lists_statements:
+            lines += ["it does so with:", *(f"  {each}" for each in self.statements)]
+        elif self.statements:
+            lines.append("--json lists the statements with which it does so")
         lines += describe_reach(self.to_survey())
         lines += ["because of that risk, a run asks first, or needs --yes"] if self.risk else []
         return lines + ([] if self.free_connections is None else [describe_free_connections(self.free_connections)])

@@ -148,7 +148,7 @@ class ManualFault:
             self.result.moved.append(fields["says"])
         if kind in ("data-discarded", "fault-interrupted") or (kind == "kubernetes" and fields["reason"] != "Unhealthy"):
             self.view.say(fields["says"])
-        if kind == "warning":
+        if kind in ("warning", "left-broken"):
             self.view.say(f"warning: {fields['says']}")
         if kind == "left-behind" and fields["what"] != "address":  # addresses are in `moved`
             self.result.left_behind.append(fields["says"])

@@ -41,6 +41,7 @@ class ContainerSnapshot(NamedTuple):
     host_endpoints: tuple[tuple[str, str, int], ...] = ()  # its published ports that containers can call (`NodeLocation.published`)
     names: tuple[str, ...] = ()  # by which other containers may call it
     subnets: tuple[str, ...] = ()  # of its bridge networks, as its address with the length of the prefix
+    stop_grace_s: float | None = None  # its `stop_grace_period`; negative if there is no limit
 
     @property
     def netns(self) -> str:
@@ -109,6 +110,7 @@ class Inspector:
             host_endpoints=self._list_host_endpoints(owner),
             names=_list_names(owner, networks) if addresses else (),
             subnets=_list_subnets(each for each in networks.values() if str(each.get("NetworkID"))[:12] in bridges),
+            stop_grace_s=inspection["Config"].get("StopTimeout"),
         )
 
     def _list_host_endpoints(self, inspection: Mapping[str, Any]) -> tuple[tuple[str, str, int], ...]:

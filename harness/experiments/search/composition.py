@@ -18,7 +18,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.protocols.target import Target, node_names
+from splitbrain.harness.core.primary_support import can_name_primary
+from splitbrain.harness.core.protocols.target import node_names
 from splitbrain.harness.core.registry import is_registered
 from splitbrain.harness.experiments.search.credit import Step, TraitScores
 from splitbrain.harness.experiments.search.mutation import GeneratedSchedule
@@ -76,7 +77,7 @@ def discover_moves(plan: Plan) -> Moves:
     setup = set_up(msgspec.structs.replace(plan))
     nodes = setup.nodes or node_names(plan.nodes)  # the names of attached nodes are not known yet, and no move has a name
     episodes = setup.schedule(nodes).episodes
-    has_primary = type(setup.target).primaries is not Target.primaries and len(nodes) > 1
+    has_primary = can_name_primary(setup.target) and len(nodes) > 1
     lines_by_move: dict[str, list[dict[str, Any]]] = {}
     for line in _sample_faults(setup, nodes, bool(episodes)):
         if line["target"] == PRIMARY and not has_primary:

@@ -48,6 +48,7 @@ class SearchRun(msgspec.Struct):
     crashes         name -> description of each different crash (`crash_names.py`)
     serving         the nodes that served its clients
     overloaded_s    for how long the machine was overloaded; measured only on copies
+    impossible      the faults of its schedule that its cluster could not inject
     """
 
     number: int
@@ -75,6 +76,7 @@ class SearchRun(msgspec.Struct):
     crashes: dict[str, str] = {}
     serving: list[str] = []
     overloaded_s: float = 0.0
+    impossible: list[str] = []
 
     @property
     def findings(self) -> list[str]:

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
+from splitbrain.harness.core.protocols.fault import load_fault_class
 from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.experiments.search.chains import CHAIN
 from splitbrain.harness.experiments.search.composition import DEFAULT_NAMES, Moves
 from splitbrain.harness.experiments.search.episodes import MEMBERSHIP_EPISODE
 from splitbrain.harness.experiments.search.loop import SearchLoop
+from splitbrain.harness.run.fault_notices import EFFECTS_NEEDING_OWN_NODES
 
 UNSEARCHABLE_FAULTS = frozenset({"command"})  # it needs a line in a schedule
 MAX_LISTED = 10
@@ -45,6 +47,15 @@ def _describe_chains(loop: SearchLoop) -> Iterator[str]:
     yield f"{format_count(hits, 'election')} disturbed at log lines, such as {best}"
 
 
+def _find_impossible_faults(loop: SearchLoop, moves: Moves) -> set[str]:
+    """Return the faults that a longer search would not try either."""
+    impossible = {kind for run in loop.corpus.runs for kind in run.impossible}
+    if loop.search.plan.is_borrowed:
+        impossible |= {kind for kind in list_registered("faults") if load_fault_class(kind).effect in EFFECTS_NEEDING_OWN_NODES}
+    injected = {line["fault"] for run in loop.corpus.runs for line in run.lines}
+    return (impossible & moves.faults) - injected
+
+
 def _describe_untried(loop: SearchLoop, moves: Moves) -> Iterator[str]:
     tried = {step.traits[0] for run in loop.corpus.runs if run.is_decided for step in run.steps}
     playable = loop.chooser.episodes
@@ -52,10 +63,13 @@ def _describe_untried(loop: SearchLoop, moves: Moves) -> Iterator[str]:
         yield f"episodes not yet completed in a run with a verdict: {', '.join(episodes)}"
     if playable and (left_out := [name for name in moves.episodes if name not in playable]):
         yield f"episodes whose faults this cluster lacks: {', '.join(left_out)}"
-    if untried := [move.name for move in moves.moves if move.name not in tried]:
+    if impossible := _find_impossible_faults(loop, moves):
+        yield f"faults that cannot be injected here: {', '.join(sorted(impossible))}"
+    possible = moves._replace(moves=[move for move in moves.moves if move.drawn[0]["fault"] not in impossible])
+    if untried := [move.name for move in possible.moves if move.name not in tried]:
         if not playable:
             yield f"not yet tried in a composed run with a verdict: {', '.join(untried)}"
-        elif faults := sorted(moves.faults - {line["fault"] for run in loop.corpus.runs if run.is_decided for line in run.lines}):
+        elif faults := sorted(possible.faults - {line["fault"] for run in loop.corpus.runs if run.is_decided for line in run.lines}):
             yield f"faults not yet tried in a run with a verdict: {', '.join(faults)}"
     if not DEFAULT_NAMES.isdisjoint(loop.search.plan.nemesis):
         injected = {line["fault"] for run in loop.corpus.runs for line in run.lines}

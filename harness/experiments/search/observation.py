@@ -32,6 +32,8 @@ def observe_run(row: SearchRun, folder: Path, schedule: NextSchedule, moves: Mov
     row.unexercised = list_unexercised_assertions(folder)
     row.serving = next((list(event.get("serving", ())) for event in events if event["event"] == "nodes"), [])
     row.overloaded_s = round(measure_overload_s(events), 1)
+    faults: Mapping[str, Any] = next((event["faults"] for event in events if event["event"] == "faults"), {})
+    row.impossible = [kind for kind, facts in faults.items() if not facts["possible"]]
     if moves is None:
         return
     times = [feature_times[feature] for feature in row.features]

@@ -13,7 +13,9 @@ Parts = Sequence[tuple[str, str]]  # (label, text)
 
 # Where the parts of the summary go, by label. Any other part goes to "What went wrong" or "What was tested".
 SUBJECT = frozenset({"tested"})  # below the headline
-WARNINGS = frozenset({"warning", "cut short", "never fired", "left behind", "your data", "meaning", "detail", "replicas"})  # shown first
+WARNINGS = frozenset(
+    {"warning", "cut short", "never fired", "left broken", "left behind", "your data", "meaning", "detail", "replicas"}
+)  # shown first
 CAUSES = frozenset({"likely cause", "timeline", "node logs", "two primaries", "commands"})
 GAPS = frozenset({"not tested", "not exercised", "left out"})
 EXAMPLE = frozenset({"example"})

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from splitbrain.harness.check.scenarios.gaps import describe_guess
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Reason
+from splitbrain.harness.report.broken_containers import describe_broken_containers
 from splitbrain.harness.report.headline import REST_LABEL, arrange_reasons, list_hints
 from splitbrain.harness.report.outline import COVERAGE_LABEL, MAX_LISTED, Part, limit_lines, list_missed
 from splitbrain.harness.report.scenarios.facts import PATTERNS, Facts, Finding, sanitize_command
@@ -260,6 +261,7 @@ def advise_on_warnings(warnings: Sequence[Finding]) -> str:
 def describe_alerts(results: Results, facts: Facts | None) -> Iterator[Part]:
     """Yield what needs attention whatever the verdict is."""
     yield "cut short", [describe_early_end(results)]
+    yield "left broken", [describe_broken_containers(results)]
     yield "left behind", results.left_behind
     if facts is None:
         yield "warning", results.warnings

@@ -1,0 +1,16 @@
+"""Describes the containers that were running or healthy before a run, and are not afterwards."""
+
+from __future__ import annotations
+
+from splitbrain.harness.store.results import Results
+
+
+def describe_broken_containers(results: Results) -> str:
+    """Name every such container with its problem, or return "" if there is none."""
+    names_by_problem: dict[str, list[str]] = {}
+    for name, problem in results.broken_containers.items():
+        names_by_problem.setdefault(problem, []).append(name)
+    if not names_by_problem:
+        return ""
+    groups = [f"{', '.join(names)} ({problem})" for problem, names in names_by_problem.items()]
+    return f"worked before the run, but not after it: {'; '.join(groups)}"
