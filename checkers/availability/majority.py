@@ -38,7 +38,7 @@ class Majority:
     """Knows when which nodes of a run were not healthy."""
 
     def __init__(self, run: Run) -> None:
-        self._nodes = set(run.context.nodes)
+        self._nodes = set(run.context.servers)
         has_fixed_size = len(run.events["nodes"]) <= 1  # otherwise only the system knows who counts towards a majority
         self._is_known = len(self._nodes) >= MIN_NODES and has_fixed_size and not run.is_by_url
         self._shards = [set(shard["nodes"]) for shard in run.get_field("shards", "shards", ())]
@@ -75,7 +75,7 @@ def _list_impairments(run: Run) -> list[_Impairment]:
     impairments = []
     for fault in run.faults:
         rejoined = run.find_rejoin_times(fault)
-        for node in find_victims(fault, run.context.nodes) or {UNKNOWN_NODE}:
+        for node in find_victims(fault, run.context.servers) or {UNKNOWN_NODE}:
             impairments.append(_Impairment(node, Span(fault.start, get_end(fault))))
             if node in rejoined:
                 impairments.append(_Impairment(node, Span(get_end(fault), rejoined[node])))

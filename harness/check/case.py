@@ -16,6 +16,7 @@ from splitbrain.harness.check.inside import read_inside
 from splitbrain.harness.check.node_changes import list_remaining_servers
 from splitbrain.harness.check.protocol import CheckContext, Model, Phase, known_models
 from splitbrain.harness.core import defaults
+from splitbrain.harness.core.behind import list_application_nodes
 from splitbrain.harness.core.durations import parse_max_outage
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
@@ -262,7 +263,7 @@ def _read_run_case(folder: Path, request: CheckRequest) -> Case:
     requires = [] if plan.steps else workload.requires()  # a directed run has only the few ops of its script
     if plan.crash:  # it has only as much load as leads to its point
         requires = [require for require in requires if require.where == "final"]
-    remaining = list_remaining_servers(events) or nodes
+    remaining = list_application_nodes(events) or list_remaining_servers(events) or nodes
     context = build_run_context(plan.require_faults or request.require_faults, events, remaining, requires, expected)
     context.logs = RunLogs(folder / "logs")
     context.service_lines = ServiceLines(folder / "logs", events)
@@ -315,6 +316,8 @@ def _read_run_history(folder: Path) -> History:
 
 def _get_serving_nodes(events: Sequence[dict[str, Any]]) -> list[str]:
     """Return the nodes that clients talked to at first."""
+    if application := list_application_nodes(events):
+        return application
     return next((list(event.get("serving", event["nodes"])) for event in events if event["event"] == "nodes"), [])
 
 

@@ -41,7 +41,7 @@ def select_fixes(case: Case, results: Results) -> list[Fix]:
         return []
     recorded = msgspec.convert(event, RecordedRisks)
     fates = find_fates(case.history, events, results.at_end)
-    evidence = Evidence(read_run_faults(case.history, events, case.context.nodes), fates, events, case.context.nodes)
+    evidence = Evidence(read_run_faults(case.history, events, case.context.servers), fates, events, case.context.servers)
     lost, stale = take_sample(fates.lost), _list_stale_reads(case, results)
     loss_matches = _prefer_failover(_match(lost, LOSS_RULES, recorded.found, evidence), lost, evidence)
     matches = _keep_if_most_explained(loss_matches, len(lost))

@@ -12,6 +12,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
 
+from splitbrain.harness.core.behind import list_application_nodes
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.status import StatusSample
 from splitbrain.harness.core.registry import find, list_registered
@@ -139,6 +140,14 @@ class CheckContext(msgspec.Struct):
     statuses: Records[StatusSample] = msgspec.field(default_factory=lambda: Records([]))
     assertions: Records[AssertionRecord] = msgspec.field(default_factory=lambda: Records([]))
     service_lines: ServiceLines | None = None
+
+    @property
+    def servers(self) -> list[str]:
+        """The nodes that hold the data: those that clients talk to, unless these are an application with a database behind it."""
+        if not list_application_nodes(self.events):
+            return self.nodes
+        latest = next(event for event in reversed(self.events) if event["event"] == "nodes")
+        return [node for node in latest["serving"] if node not in latest.get("gone", ())]
 
     @property
     def unfinished(self) -> bool:

@@ -10,8 +10,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+import msgspec
+
 from splitbrain.harness.core.leader_groups import list_node_names
 from splitbrain.harness.core.protocols.cluster import Cluster, ClusterDefaults
+from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.core.protocols.target import Node, Target
 
 SAMPLE_KEYS = 16  # for which `holders` is asked, before the run has any
@@ -86,3 +89,28 @@ class _TargetSite:
     def nodes(self) -> Sequence[Node]:
         """The nodes that run the target."""
         return [node for node in self._cluster.nodes if node.name not in get_non_target_nodes(self._cluster)]
+
+
+def make_application_cluster(cluster: ClusterDefaults, application: Target) -> Any:
+    """Return a database's cluster as the application in front of it sees it: only the entry point's nodes belong to the target."""
+    return _ApplicationCluster(cluster, application)
+
+
+class _ApplicationCluster:
+    def __init__(self, cluster: Any, application: Target) -> None:
+        self._cluster, self._instance = cluster, Instance(application.name)
+        self.options = application.opt
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._cluster, name)
+
+    @property
+    def apart(self) -> Mapping[str, str]:
+        """The nodes that do not run the application."""
+        return {node.name: "is not the application" for node in self._cluster.nodes if node.name not in self._cluster.entry_point.nodes}
+
+    @property
+    def nodes(self) -> Sequence[Node]:
+        """All nodes. Those of the application have an instance of it."""
+        apart = self.apart
+        return [node if node.name in apart else msgspec.structs.replace(node, instance=self._instance) for node in self._cluster.nodes]

@@ -42,8 +42,9 @@ from splitbrain.harness.core.protocols.schedule import EPISODES_EVENT, RECOVERED
 from splitbrain.harness.core.protocols.shards import list_shards
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.reach import REACH_EVENT
+from splitbrain.harness.core.reach import REACH_EVENT, Reach
 from splitbrain.harness.run.active_faults import ActiveFaults
+from splitbrain.harness.run.application import Application
 from splitbrain.harness.run.attached_load import FailureWatch, is_any_server_full, recover_without_clients
 from splitbrain.harness.run.call_log import store_calls
 from splitbrain.harness.run.client_recovery import ClientRecovery
@@ -97,12 +98,15 @@ class LoadDriver:
         folder: Path,
         stop: asyncio.Event,
         routes: ClientRoutes | None = None,
+        application: Application | None = None,
     ) -> None:
         self.setup, self.running, self.workload = setup, running, workload
         self.target, self.cluster, self.access = running
         self.plan, self.events, self.view, self.folder, self.stop = setup.plan, events, view, folder, stop
         self.serving, self.threads = list(workload.context.nodes), workload.context.concurrency
-        self.routes = routes or ClientRoutes(running, self.serving)
+        self.application = application
+        self.loaded = running if application is None else application.running  # where the load goes
+        self.routes = routes or ClientRoutes(self.loaded, self.serving)
         failovers_s = 2 * setup.failover_s if self.plan.nemesis or self.plan.schedule else 0.0  # a run without faults causes none
         self.settle_s = max(MIN_SETTLE_S, failovers_s, self.target.settle_s)  # evidence may end it sooner
         self.fixed_load = self.target.fixed_load  # the load is the user's choice, and ends at the time limit
@@ -126,13 +130,13 @@ class LoadDriver:
         events.listeners.append(self.rejoins.on_event)
         self.progress = ProgressWatcher(running, self.active_faults, self.primaries, workload.read_only, events.now)
         self.pending_failovers = PendingFailovers(setup.failover_s)
-        pool = WritePool(self.sparse_prefix, self.target.passive_reads)
+        pool = WritePool(self.sparse_prefix, setup.load_target.passive_reads)
         self.sampler = WriteSampler(pool, self._make_sampling_workers, events, self.plan.op_timeout)
         self.is_sampling = False
         self.follower = NodeFollower(running, events, self._follow_nodes)
         events.listeners.insert(0, self.follower.on_event)  # first, so that the live view knows the name of a new node
         self.fault_workers: dict[Thread, Any] = {}
-        self.final = FinalPhase(self.plan, running, workload, events, view.say, stop)
+        self.final = FinalPhase(self.plan, self.loaded, workload, events, view.say, stop)
         # By URL, all faults are on the clients' side, so the cluster's own backend has the clients' relay.
         self.plane: Any = self.cluster.plane if self.plan.urls else ClientFaultBackend(self.cluster.plane, events.emit)
 
@@ -142,7 +146,8 @@ class LoadDriver:
         mechanisms = await self.plane.mechanisms()
         elections, aliases = self.setup.has_elections(len(list_data_nodes(self.cluster))), list_node_aliases(self.cluster.nodes)
         member_count = len(make_target_site(self.cluster).nodes)
-        services = find_other_services(self.cluster) if self.plan.service else {}  # --service selected nothing but what it names
+        # --service selected nothing but what it names. An application is still spared, since a restart would hide its broken pool.
+        services = find_other_services(self.cluster) if self.plan.service and self.application is None else {}
         driver = self.driver = self.setup.schedule(
             self.running.names,
             mechanisms=mechanisms,
@@ -157,20 +162,23 @@ class LoadDriver:
             await self.plane.start_relay()
         # Record what the run is meant to exercise. The checkers later compare that with what happened.
         self.events.emit("faults", {"faults": driver.possible(mechanisms)})
-        self.events.emit("failover", {"T": self.setup.failover_s, "settle_s": self.settle_s, "promised_s": self.target.majority_outage_s})
+        load_target = self.loaded.target
+        self.events.emit("failover", {"T": self.setup.failover_s, "settle_s": self.settle_s, "promised_s": load_target.majority_outage_s})
         workload_conditions = None if self.conditions is None else list(self.conditions)
         declared = DeclaredConditions(workload_conditions, driver.provokes, elections, driver.failover_hint, self.target.network is None)
         self.events.emit(CONDITIONS, msgspec.to_builtins(declared))
         if self.fixed_load:
             self.events.emit("fixed-load", {})
-        self.events.emit("other-workloads", {"names": list_other_workloads(self.target, self.workload.name)})
+        self.events.emit("other-workloads", {"names": list_other_workloads(load_target, self.workload.name)})
         reach = describe_reach(self.target, self.plan, member_count, driver.passed_over)
+        if self.application is not None:
+            reach = Reach()  # its steps lead to code of the database, which is not under test
         self.events.emit(REACH_EVENT, msgspec.to_builtins(reach))
         if self.sparse_prefix:
             self.events.emit("sparse-keys", {"prefix": self.sparse_prefix})
-        if shards := list_shards(self.target):
+        if shards := list_shards(load_target):
             self.events.emit("shards", {"shards": [shard._asdict() for shard in shards]})
-        header = {"splitbrain": 1, "run": self.folder.name, "workload": self.workload.name, "target": self.target.name}
+        header = {"splitbrain": 1, "run": self.folder.name, "workload": self.workload.name, "target": load_target.name}
         journal = Journal(self.folder / "history.jsonl", header)
         workers = self._create_workers(driver, recover)
         interpreter = Interpreter(workers, journal, clock=self.events.now, op_timeout_s=self.plan.op_timeout, observe=self._observe)
@@ -196,12 +204,13 @@ class LoadDriver:
             watchers.append(asyncio.create_task(self._stop_on_violation()))
         elif driver.is_single_round:
             watchers.append(asyncio.create_task(self._end_round_on_violation()))
-            if self.target.passive_reads:  # elsewhere, a later read may still repair what a sample lacks
+            if load_target.passive_reads:  # elsewhere, a later read may still repair what a sample lacks
                 self.events.listeners.append(self._end_round_on_loss)
         self.final.start()
         try:
             async with store_calls(self.plane, self.folder, self.events.now) if driver.recorded_calls else contextlib.nullcontext():
-                await self._run_load(interpreter, driver)
+                async with self.application.probe_database() if self.application else contextlib.nullcontext():
+                    await self._run_load(interpreter, driver)
                 await self._run_final_reads(interpreter)
             self.events.emit("lag", msgspec.to_builtins(interpreter.summary()))
         finally:
@@ -267,18 +276,20 @@ class LoadDriver:
         view = View(running.names, running.roles, self.primaries.ask, Random(self.plan.seed), failover_s, running=running).of(self.cluster)
         view = view._replace(backends=lambda: self.backends, stopped=self.active_faults.list_stopped)
         view = view._replace(claim_ranks=self.primaries.claims.get_ranks, poll_problem=lambda: self.primaries.problem)
-        blocking = is_blocking(self.target.client_class())
+        blocking = is_blocking(self.loaded.target.client_class())
         on_client_op = self._note_client_activity if driver.cuts_clients or self.plan.urls else lambda node: None
         self.clients = [
             ClientWorker(self.workload, partial(open_client, {}), self.routes.choose_node(i), blocking, on_client_op)
             for i in range(self.threads)
         ]
-        self.leader_routes = LeaderRoutes(self.target, self.workload, self.routes, self.clients, self.events)
+        self.leader_routes = LeaderRoutes(self.loaded.target, self.workload, self.routes, self.clients, self.events)
         workers: dict[Thread, Any] = dict(enumerate(self.clients))
         self.fault_workers = driver.workers(self.plane, view)
         workers.update(self.fault_workers)
         # First the nodes may need their full time, and then the clients.
         recovery_s = 2 * float(self.target.opt["ready_timeout"]) + 3 * failover_s + self.plan.op_timeout
+        if self.application is not None:
+            recovery_s += 2 * self.application.recovery.limit_s
         workers[NEMESIS] = self.healer = HealWorker(self.plane, partial(self._recover, recover), recovery_s)
         return workers
 
@@ -288,7 +299,7 @@ class LoadDriver:
             worker.view = worker.view._replace(nodes=self.running.names, roles=self.running.roles).of(self.cluster)
         self.final.follow_nodes()
         nodes = self.follower.list_loadable()
-        if self.plan.via or not nodes:
+        if self.plan.via or self.application or not nodes:
             return
         if not can_move_clients(self.workload):
             if unloaded := [node for node in nodes if node not in self.serving]:
@@ -303,6 +314,8 @@ class LoadDriver:
         """Wait for the nodes. The clients must not keep the last connections of an attached system from the readiness check."""
 
         async def are_in_the_way() -> bool:  # a URL's server was never down, and a pooler that is full just makes a login wait
+            if self.application is not None:  # its pool keeps its connections anyway
+                return False
             return bool(self.plan.urls) or await is_any_server_full(self.target, [self.access(node) for node in self.serving])
 
         def pause(is_paused: bool) -> None:
@@ -313,6 +326,8 @@ class LoadDriver:
                 client.reconnect()
 
         unrecovered = await (recover_without_clients(recover(), are_in_the_way, pause) if self.plan.attach else recover())
+        if self.is_loading and self.application is not None:
+            unrecovered = [*unrecovered, *await self.application.await_recovery(self.view.say, self.stop_load)]
         if self.is_loading and not unrecovered and not self.fixed_load:
             await self.client_recovery.wait(float(self.target.opt["ready_timeout"]), self.view.say, self.stop_load)
         return unrecovered
@@ -343,10 +358,10 @@ class LoadDriver:
 
     def _make_sampling_workers(self) -> list[ClientWorker]:
         def open_client(node: str) -> Any:
-            return self.setup.client(self.access(node)._replace(session={}))
+            return self.setup.client(self.loaded.access(node)._replace(session={}))
 
         nodes = [] if self.is_paused else self.serving
-        return [ClientWorker(self.workload, open_client, node, is_blocking(self.target.client_class())) for node in nodes]
+        return [ClientWorker(self.workload, open_client, node, is_blocking(self.loaded.target.client_class())) for node in nodes]
 
     def _note_client_activity(self, node: str) -> None:
         """Tell the fault backend that a client of this node is about to act."""
@@ -407,6 +422,8 @@ class LoadDriver:
 
     async def _check_settled(self) -> bool:
         """Return whether there is evidence that more time for settling would change nothing."""
+        if self.application is not None and self.healer.unrecovered.intersection(self.application.nodes):
+            return True  # the database has served throughout the wait for it
         if not self._may_probe() or self.healer.unrecovered or self.rejoins.is_waiting() or self.current_phase != "settle":
             return False
         if self.primaries.has_groups:  # a group that the run does not follow may still have two leaders
@@ -435,6 +452,7 @@ class LoadDriver:
             has_deposed_primary=self._has_deposed_primary,
             has_absent_nodes=self.rejoins.is_waiting,
             has_served=self.progress.has_served,
+            await_application=self._await_application if self.application else None,
         )
         self.player = self.driver.make_player(stage)
         if self.player is None:
@@ -448,6 +466,12 @@ class LoadDriver:
         if playing.done() and not playing.cancelled():
             playing.result()  # a run whose episodes broke off must not pass as one that played them
         self.events.emit(EPISODES_EVENT, self.player.summarize(self.driver.left_out_episodes))
+
+    async def _await_application(self) -> str:
+        """Wait for the application after an episode. Return "", or that it stayed broken."""
+        assert self.application is not None
+        unrecovered = await self.application.recovery.wait(self.view.say, self.stop_load)
+        return f"{self.application.name} was still failing at {self.events.now() / SECOND:.1f} s" if unrecovered else ""
 
     async def _run_final_reads(self, interpreter: Interpreter) -> None:
         await self.final.await_replicas(self.healer.unrecovered)
@@ -480,6 +504,8 @@ class LoadDriver:
         self.view.on_op(op)
         self.leader_routes.observe(op)
         self.client_recovery.observe(op)
+        if self.application is not None:
+            self.application.recovery.observe(op)
         if self.failures is not None:
             self.failures.observe(op)
         self.final.observe(op)
@@ -495,6 +521,8 @@ class LoadDriver:
         self.impatient_clients.observe(op)
         for lifted in self.active_faults.observe(op):
             self.pending_failovers.note_lifted(lifted)
+            if self.application is not None:
+                self.application.recovery.note_fault()
             if self._may_probe():
                 self.rejoins.begin(lifted)
                 self.sampler.request()

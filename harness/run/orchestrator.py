@@ -22,6 +22,7 @@ import msgspec
 
 from splitbrain.harness.clusters.admission import admit_ready_system
 from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.behind import PROBE_CONNECTIONS, list_application_nodes, qualify_options
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, LostError, ProtectionError, SetupError, format_error
 from splitbrain.harness.core.node_roles import get_non_target_nodes, make_target_site
 from splitbrain.harness.core.node_roles import list_serving_nodes as serving_nodes
@@ -35,6 +36,7 @@ from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN, Deadline, measu
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import label_nodes_in_error
 from splitbrain.harness.core.util.user_code import call_hook
+from splitbrain.harness.run.application import Application
 from splitbrain.harness.run.assertion_reader import collect_assertions
 from splitbrain.harness.run.clock_offsets import watch_clocks
 from splitbrain.harness.run.entry_check import open_entry_routes
@@ -103,6 +105,7 @@ class _Orchestrator:
             needs=_list_effects(setup),
             caps=Caps(plan.max_connections, plan.max_traffic, plan.admission.connections),
             via=plan.via,
+            application=setup.application,
         )
         self.cluster = setup.cluster(spec)
         self.running = Running(self.target, self.cluster, self.access)
@@ -193,16 +196,24 @@ class _Orchestrator:
         self.events.emit("nodes", describe_nodes(self.running))
         if without_clients := get_non_target_nodes(self.cluster):
             self.events.emit("apart", {"nodes": dict(without_clients)})
-        if not plan.via:  # otherwise it is not known yet which proxies the load passes
+        application = Application(self.setup, self.running, self.events) if self.setup.application else None
+        if application is not None:
+            application.record()
+        elif not plan.via:  # otherwise it is not known yet which proxies the load passes
             self._announce_unused_nodes()
         self.events.emit("cluster", self.cluster.describe())
         # Start the services, and wait until every node is ready. An attached system is already running.
         self.events.phase("target-up")
         await self._bring_target_up(names)
+        loaded, load_nodes = self.running, serving
+        if application is not None:
+            loaded, load_nodes = application.running, application.nodes
+            limit_s = UP_LIMIT_S + 2 * float(loaded.target.opt["ready_timeout"])
+            await self._run_with_deadline(limit_s, application.bring_up(self.folder), f"{application.name} was not set up")
         # Versions and settings can only be read from running nodes. The settings may change which model the target promises.
         await self._record_versions(serving)
         await self._run_with_deadline(
-            UP_LIMIT_S, update_promise(self.setup, self.access(serving[0]), self.events.emit), "the settings were not read"
+            UP_LIMIT_S, update_promise(self.setup, loaded.access(load_nodes[0]), self.events.emit), "the settings were not read"
         )
         routes = None
         if plan.via:
@@ -212,7 +223,7 @@ class _Orchestrator:
             self._announce_unused_nodes(routes.entry.proxies)
         reading = record_risks(self.setup, self.access(serving[0]), self.events.emit)
         await self._run_with_deadline(UP_LIMIT_S, reading, "the settings were not read")
-        workload = self.setup.make_workload(serving, self.run_id)
+        workload = self.setup.make_workload(load_nodes, self.run_id)
         self.events.emit("clients", {"threads": workload.context.concurrency, "rate": plan.rate, "op_timeout_s": plan.op_timeout})
         # Either execute the plan's script of steps, or drive load and faults.
         if plan.steps:
@@ -221,7 +232,7 @@ class _Orchestrator:
         if plan.crash or self.setup.sweep:
             await self._run_crashes()
             return
-        load_driver = LoadDriver(self.setup, self.running, workload, self.events, self.view, self.folder, self.stop, routes)
+        load_driver = LoadDriver(self.setup, self.running, workload, self.events, self.view, self.folder, self.stop, routes, application)
         clock_task = asyncio.create_task(watch_clocks(self.cluster.plane, names, self.events.emit))
         try:
             async with sample_statuses(self.running, plan, self.events, self.folder):
@@ -274,7 +285,8 @@ class _Orchestrator:
         if self.plan.attach:
             if not self.plan.admission.inspected:
                 await self._run_with_deadline(UP_LIMIT_S, self._admit(), "the system did not answer")
-            check_fit(target, self.setup.workload, self.setup.options)  # the survey may have shown that the system lacks a capability
+            # The survey may have shown that the system lacks a capability.
+            check_fit(self.setup.load_target, self.setup.workload, self.setup.options)
             cluster.needs_tidying = not self.plan.keep_data
         await self._run_with_deadline(ready_s, retry_hook(target, "set_up", cluster, folder), "the run was not set up")
 
@@ -283,7 +295,7 @@ class _Orchestrator:
         checking = call_hook(self.target.preflight, make_target_site(self.cluster))
         try:
             for warning in await self._run_with_deadline(UP_LIMIT_S, checking, "the system did not answer"):
-                self.events.emit("warning", {"says": warning})
+                self.events.emit("warning", {"says": qualify_options(warning) if self.setup.application else warning})
         except ProtectionError:
             if self.plan.is_borrowed:
                 raise
@@ -291,6 +303,8 @@ class _Orchestrator:
     async def _admit(self) -> None:
         """Apply the preflight check that the command could not: the system was not ready then, or only this cluster reaches it."""
         clients, admission = self.plan.threads(len(serving_nodes(self.target, self.cluster))), self.plan.admission
+        if self.setup.application is not None:
+            clients = PROBE_CONNECTIONS
         hazards = await admit_ready_system(
             self.target, make_target_site(self.cluster), clients, admission.confirmed, admission.warned, is_copy=not self.plan.is_borrowed
         )
@@ -354,6 +368,8 @@ class _Orchestrator:
             with contextlib.suppress(Exception):  # the target's code may fail; then the earlier answer stands
                 down = await find_still_down(self.target, self.cluster, self.access, down)
             self.cluster.serves = {node.name: node.name not in down for node in make_target_site(self.cluster).nodes}
+            unrecovered = {event["node"] for event in self.events.seen if event["event"] == "not-recovered"}
+            self.cluster.serves |= dict.fromkeys(unrecovered.intersection(list_application_nodes(self.events.seen)), False)
 
     def access(self, node: str) -> Access:
         """Return the `Access` that this run's clients get for a node."""

@@ -15,7 +15,7 @@ from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.protocols.varied_sql import SQL, HasVariedSql
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.run.setup import Setup
-from splitbrain.harness.store.resolve import get_promise, get_promised_model
+from splitbrain.harness.store.resolve import get_promise
 
 
 async def update_promise(setup: Setup, access: Access, emit: Callable[[str, Mapping[str, Any]], Any]) -> None:
@@ -24,22 +24,23 @@ async def update_promise(setup: Setup, access: Access, emit: Callable[[str, Mapp
     Emit `waived` if the user's options give up a guarantee that the workload relies on, `overwrites` if the promise says so, `sql` if
     the run has varied SQL, and `overrides` for an attached system. A UsageError of the target is passed on.
     """
-    given = setup.target.opt
-    if isinstance(setup.target, HasVariedSql) and (catalog := await setup.target.prepare_sql(access)) is not None:
+    target = setup.load_target
+    given = target.opt
+    if isinstance(target, HasVariedSql) and (catalog := await target.prepare_sql(access)) is not None:
         emit(SQL, msgspec.to_builtins(catalog))
-        access = access._replace(options=setup.target.opt)  # without the variants that the server lacks
-    await call_hook(setup.target.read_settings, access)
+        access = access._replace(options=target.opt)  # without the variants that the server lacks
+    await call_hook(target.read_settings, access)
     if setup.plan.attach:
         # An option that the user left open, and that the target has now filled in, has the system's own value.
-        own = [f"{name}={value}" for name, value in setup.target.opt.items() if given.get(name) in ("", None) and value != given.get(name)]
-        emit("overrides", {"settings": list(setup.target.list_overrides()), "own": own})
-    model = get_promised_model(setup.target, setup.workload, setup.options)
+        own = [f"{name}={value}" for name, value in target.opt.items() if given.get(name) in ("", None) and value != given.get(name)]
+        emit("overrides", {"settings": list(target.list_overrides()), "own": own})
+    model = setup.get_promised_model()
     if model != setup.plan.promised:
         setup.plan.promised = model
         emit("promised", {"model": model})
-    if (row := setup.target.promise(setup.workload.name)) is not None and row.overwrites:
+    if (row := target.promise(setup.workload.name)) is not None and row.overwrites:
         emit("overwrites", {})
-    lossy = [row for row in setup.target.promises if row.loses_writes and row.applies(setup.target.settings())]
-    rows = [get_promise(setup.target, setup.workload, setup.options), *lossy]
+    lossy = [row for row in target.promises if row.loses_writes and row.applies(target.settings())]
+    rows = [get_promise(target, setup.workload, setup.options), *lossy]
     for says, loses_writes in {row.says: row.loses_writes for row in rows if row is not None and row.waived}.items():
         emit("waived", {"says": says, "loses_writes": loses_writes})

@@ -35,6 +35,8 @@ async def record_risks(setup: Setup, access: Access, emit: Callable[[str, Mappin
     # Behind a single URL, a run sees no crash or failover, so it could never blame a server's setting.
     is_single_url = bool(setup.plan.urls) and len(nodes) == 1
     recorded = await read_risks(target, accesses, of_servers=not is_single_url)
+    if setup.application is not None:  # its driver's settings are unknown, and those of the probe explain nothing
+        recorded.found = [each for each in recorded.found if not each.client]
     if recorded.found or recorded.unread:
         emit(RISKS_EVENT, msgspec.to_builtins(recorded))
 

@@ -34,12 +34,15 @@ from splitbrain.harness.run.steps import read_steps
 from splitbrain.harness.store.crashes import SweepSettings, read_crash
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import (
+    TRANSACTIONAL,
     check_fit,
     create_workload,
     get_promise,
     get_promised_model,
+    has_database,
     load_cluster_class,
     load_workload_class,
+    make_database,
     make_target,
 )
 
@@ -47,11 +50,13 @@ from splitbrain.harness.store.resolve import (
 class Setup(NamedTuple):
     """A plan with its names resolved.
 
+    target      the system that the faults hit
     workload    the workload's class; it is created with `options` once the serving nodes are known
     cluster     the cluster's class
     nodes       names of the nodes that the cluster will create; [] if the run attaches to existing ones
     effects     what the requested faults need the cluster to support, such as "process" or "disk:power"
     sweep       if the run is a sweep of crash points: its settings
+    application the plan's own target, if `target` is the database behind it
     """
 
     plan: Plan
@@ -62,6 +67,25 @@ class Setup(NamedTuple):
     nodes: Sequence[str]
     effects: frozenset[str] = frozenset()
     sweep: SweepSettings | None = None
+    application: Target | None = None
+
+    @property
+    def load_target(self) -> Target:
+        """The target whose clients send the load."""
+        return self.application or self.target
+
+    @property
+    def unpromised(self) -> Mapping[str, str]:
+        """The effects of faults that the system, or the application in front of it, need not survive."""
+        return {**self.target.unpromised(), **self.load_target.unpromised()}
+
+    def get_promised_model(self) -> str:
+        """Return the model that the load is held to, or "" for the workload's own."""
+        model = get_promised_model(self.load_target, self.workload, self.options)
+        if self.application is None or isinstance(self.application, FileTarget):
+            return model
+        # A client program says nothing about it, and an ordinary application may read from a cache or a replica.
+        return "read-committed" if self.workload.needs(self.options) in TRANSACTIONAL else "eventual-consistency"
 
     @property
     def failover_s(self) -> float:
@@ -76,7 +100,7 @@ class Setup(NamedTuple):
         hazards = self.plan.admission.hazards
         if hazards is None:
             hazards = assume_worst("the system was not inspected")
-        return hazards.add_entry_point() if self.plan.via else hazards
+        return hazards.add_entry_point() if self.plan.via or self.application else hazards
 
     def has_elections(self, members: int) -> bool:
         """Return whether a failover is possible among this many nodes that hold data."""
@@ -111,7 +135,7 @@ class Setup(NamedTuple):
         if known.get("mechanisms") is not None:  # a random mix leaves out what the system need not survive
             unsuitable = {find("faults", name).effect: why for name, why in plan.admission.unsuitable.items()}
             known["mechanisms"] = restrict_mechanisms(known["mechanisms"], self.target)
-            known["unpromised"] |= {**unsuitable, **self.target.unpromised()}
+            known["unpromised"] |= {**unsuitable, **self.unpromised}
         if not plan.attach:  # a search chooses its episodes before any node exists
             known.setdefault("has_controllers", expects_controllers(self.target, nodes))
         known.setdefault("hazards", self.hazards)
@@ -125,13 +149,13 @@ class Setup(NamedTuple):
 
     def client(self, access: Access) -> Any:
         """Create an unopened client of the target, with the methods that the workload calls."""
-        return client_of(self.target.client(access), self.workload.needs(self.options))
+        return client_of(self.load_target.client(access), self.workload.needs(self.options))
 
     def make_workload(self, nodes: Sequence[str], run_id: str) -> Workload:
         """Create the workload for the nodes that serve clients."""
-        shard_keys = [shard.key for shard in list_shards(self.target)]
-        promise = get_promise(self.target, self.workload, self.options)
-        may_remove = may_add_removes(self.plan, self.target)
+        shard_keys = [shard.key for shard in list_shards(self.load_target)]
+        promise = get_promise(self.load_target, self.workload, self.options)
+        may_remove = may_add_removes(self.plan, self.load_target)
         return create_workload(nodes, self.plan, self.workload, self.options, run_id, shard_keys, promise, may_remove)
 
 
@@ -150,12 +174,14 @@ def set_up(plan: Plan, sweep: SweepSettings | None = None) -> Setup:
     options = read_options(workload.options, {**implied_options, **plan.workload_options}, f"workload {workload.name}")
     check_fit(target, workload, options)
     list_invariants(target)  # a mistake in them is reported before any node starts
-    plan.promised = get_promised_model(target, workload, options)  # recomputed: the plan may come from a run with other options
     nodes = [] if plan.attach else target.node_names(plan.nodes)
     plan.nodes = len(nodes) or plan.nodes  # a target without peers has one node
     if plan.cluster == "local" and nodes and (recipe := target.recipe()) is not None and recipe.image:
         plan.cluster = "docker"  # an image runs nowhere else
     setup = Setup(plan, target, workload, options, load_cluster_class(plan.cluster), nodes)
+    if has_database(plan):
+        setup = setup._replace(target=make_database(plan), application=target)
+    plan.promised = setup.get_promised_model()  # recomputed: the plan may come from a run with other options
     _check_steps(setup)
     effects = _resolve_crash_effects(setup, sweep) if plan.crash or sweep else _resolve_effects(setup)
     _check_cluster(setup)
@@ -225,7 +251,7 @@ def _resolve_effects(setup: Setup) -> frozenset[str]:
         if not is_registered("faults", name) and not name.partition(":")[0].endswith(".py"):
             raise UsageError(f"unknown nemesis {name!r}", way_out=f"available: default, {', '.join(list_registered('faults'))}")
         find("faults", name)
-    if plan.is_borrowed and not plan.schedule and not isinstance(setup.target, FileTarget):
+    if plan.is_borrowed and not plan.schedule and not isinstance(setup.load_target, FileTarget):
         return frozenset()
     if not plan.attach:
         return _check_schedule(setup, setup.schedule(setup.nodes))
@@ -240,7 +266,7 @@ def _check_schedule(setup: Setup, driver: Any) -> frozenset[str]:
     if plan.schedule:
         _check_primary(setup.target, driver.primary_need)
     for name in driver.asked:
-        if name not in driver.loose and (why := setup.target.unpromised().get(driver.faults[name].effect)):
+        if name not in driver.loose and (why := setup.unpromised.get(driver.faults[name].effect)):
             other = "pause" if "process" in setup.target.unpromised() else "kill"
             raise UsageError(f"{setup.target.name} cannot be tested with the fault {name}: {why}", way_out=f"use --nemesis {other}")
     effects: frozenset[str] = driver.effects

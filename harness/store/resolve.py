@@ -8,6 +8,18 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+import msgspec
+
+from splitbrain.harness.core.behind import (
+    AUTO,
+    DATABASE_OPTION,
+    NONE,
+    get_database_choice,
+    may_be_application,
+    qualify_options,
+    select_database_options,
+    select_own_options,
+)
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import MASK, find_passwords, register_secrets
 from splitbrain.harness.core.options import read_options
@@ -41,15 +53,45 @@ def make_target(plan: Plan) -> Target:
     cls = load_target_class(plan.target)
     _reject_masked_options(plan)
     register_secrets(password for value in plan.workload_options.values() for password in find_passwords(str(value)))
-    given = plan.target_options
+    given = select_own_options(plan.target, plan.target_options)
     if not plan.frequent_snapshots and not plan.attach and "frequent_snapshots" in cls.options:
         given = {"frequent_snapshots": False, **given}
     target = create_target_for_urls(cls, given, plan.urls) if plan.urls else cls(read_target_options(cls, given))
-    target.variables = {name: value for name, value in plan.target_options.items() if str(value).startswith("env:")}
+    target.variables = {name: value for name, value in given.items() if str(value).startswith("env:")}
     if plan.urls:
         named = [] if plan.urls[0].startswith(plan.target) else [plan.target]  # otherwise the scheme selects it
         target.url_arguments = [*named, *plan.attach.urls, *format_target_options(cls, given)]
     return target
+
+
+def has_database(plan: Plan) -> bool:
+    """Return whether the plan's target is an application whose faults go to a database behind it."""
+    return get_database_choice(plan.target, plan.target_options) not in (AUTO, NONE)
+
+
+def get_faulted_plan(plan: Plan) -> Plan:
+    """Return the plan of the system that the faults hit: that of the database behind an application, or else the plan itself."""
+    if not has_database(plan):
+        return plan
+    name = get_database_choice(plan.target, plan.target_options)
+    if not is_registered("targets", name):  # a foreign plan must not load a file this way
+        raise UsageError(f"-o database={name} is not a built-in target", way_out="`splitbrain list targets` lists them")
+    return msgspec.structs.replace(plan, target=name, target_options=select_database_options(plan.target_options))
+
+
+def make_database(plan: Plan) -> Target:
+    """Construct the target of the database behind the plan's application. Raise UsageError as `make_target` does."""
+    own = get_faulted_plan(plan)
+    try:
+        return make_target(own)
+    except UsageError as error:
+        raise UsageError(qualify_options(error.seen), error.left, qualify_options(error.way_out)) from error
+
+
+def request_database(plan: Plan) -> None:
+    """Let a new plan look for a database behind its target, if that may be an application."""
+    if may_be_application(plan.target) and plan.attach and not plan.urls:
+        plan.target_options.setdefault(DATABASE_OPTION, AUTO)
 
 
 def _reject_masked_options(plan: Plan) -> None:

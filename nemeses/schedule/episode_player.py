@@ -170,6 +170,10 @@ class EpisodePlayer:
         await asyncio.sleep(CALM_POLL_S)  # keeps episodes without any fault from spinning
         await wait_until(stage.has_served, MIN_CALM_T * failover_s)
         await wait_until(lambda: not stage.has_absent_nodes(), MAX_REJOIN_WAIT_T * failover_s)
+        # The next episode could hide a broken pool, by closing its connections or by making their server the primary again.
+        if stage.await_application is not None and (problem := await stage.await_application()):
+            self.end_after_episode(problem)
+            return
         await wait_until(has_recovered, max(MIN_RECOVERY_WAIT_S, MAX_RECOVERY_WAIT_T * failover_s))
         # Faults find nothing without writes to lose. So a run that has had too few gets a longer calm.
         recovery_s = (stage.now() - began_ns) / SECOND

@@ -22,11 +22,15 @@ from splitbrain.harness.clusters.admission import (
     is_agreed,
     print_notices,
 )
+from splitbrain.harness.core.behind import PROBE_CONNECTIONS
 from splitbrain.harness.core.errors import SetupError, StartingError, UsageError
 from splitbrain.harness.core.protocols.containers import RECENT_START_S, Container, Survey
 from splitbrain.harness.core.protocols.isolation import TABLE_CONNECTIONS
+from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.store.plan import Admission, Plan
+from splitbrain.harness.store.resolve import has_database
 
 # Until a container has run for this long, its replicas may still be connecting, or its entry point may not have started the server.
 UNHEALTHY_AGE_S, UNDETECTED_AGE_S = 30.0, 15.0
@@ -76,7 +80,9 @@ def _list_startups(project: ProjectReport, began: float, needs_health: bool, nee
 
 def _is_starting_server(container: Container) -> bool:
     # A script's name follows that of its interpreter.
-    return any(os.path.basename(word) in SERVER_STARTERS for argv in container.processes for word in argv[:2])
+    has_starter = any(os.path.basename(word) in SERVER_STARTERS for argv in container.processes for word in argv[:2])
+    # If a target was named, the running servers of all other systems are among the unknown containers.
+    return has_starter and not any(load_target_class(name).recognise(container) for name in list_registered("targets"))
 
 
 def admit_attached_run(plan: Plan, system: SystemReport | None, confirmed: bool, may_reduce_clients: bool) -> None:
@@ -87,7 +93,9 @@ def admit_attached_run(plan: Plan, system: SystemReport | None, confirmed: bool,
         return
     survey, clients = system.to_survey(), plan.threads(system.serving)
     _refuse_unsafe(system)
-    if (fitted := fit_clients(survey, clients, may_reduce_clients)) != clients:
+    if has_database(plan):  # only the probe connects to it
+        check_connections(survey, PROBE_CONNECTIONS, "the probe of the database")
+    elif (fitted := fit_clients(survey, clients, may_reduce_clients)) != clients:
         plan.concurrency = str(fitted)
     _confirm(survey, system.writes, confirmed)
     # An unhealthy system may have shown only a part of itself, so the run's process inspects it again once it is ready.

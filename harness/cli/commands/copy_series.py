@@ -28,6 +28,7 @@ from splitbrain.harness.core.util.memory import list_shared_free_memory
 from splitbrain.harness.experiments.parcel import refuse_remote_copy
 from splitbrain.harness.experiments.search.capacity import Capacity
 from splitbrain.harness.store.plan import Admission, Plan, check_attach
+from splitbrain.harness.store.resolve import has_database
 
 MAX_NETWORKS = 16  # of all copies together; Docker's default address pools hold about 30
 MIN_CORES_FOR_TWO, MIN_BYTES_FOR_TWO = 8, 15 << 30  # of an Engine whose load cannot be measured
@@ -79,6 +80,8 @@ def _inspect_copy(plan: Plan, confirmed: bool) -> bool:
         project = await_startup(plan, partial(inspect_project, plan.attach, plan.target_options, plan.target), needs_system=False)
         plan.nodes = len(project.systems[0].nodes if project.systems else project.unknown) or plan.nodes
         system = apply_detected_settings(plan)
+        if system is not None and has_database(plan):
+            plan.nodes = len(system.nodes)
     else:
         system = choose_target(plan)
         plan.nodes = len(system.nodes)

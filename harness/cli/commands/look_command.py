@@ -17,6 +17,7 @@ from pathlib import Path
 
 import msgspec
 
+from splitbrain.harness.cli.commands.application_runs import choose_database
 from splitbrain.harness.cli.commands.attached_runs import await_startup
 from splitbrain.harness.cli.commands.copies import provide_copy
 from splitbrain.harness.cli.commands.url_commands import look_at_urls
@@ -42,8 +43,10 @@ from splitbrain.harness.clusters.kubernetes.selection import open_namespace, sel
 from splitbrain.harness.clusters.ssh.hosts import parse_hosts
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.behind import select_own_options
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
 from splitbrain.harness.core.hazards import assess_survey
+from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import load_fault_class
 from splitbrain.harness.core.protocols.isolation import ISOLATION_TABLE_NOTE, MeasuresIsolation
@@ -52,6 +55,7 @@ from splitbrain.harness.core.system_files import has_toml_suffix
 from splitbrain.harness.core.target_loading import format_target_options, load_target_class
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.store.plan import Admission, Plan, check_attach, locate_compose_files
+from splitbrain.harness.store.resolve import get_faulted_plan, request_database
 
 FAILOVER_MARGINS = {FAILOVER_SCHEDULE: 1.5, COPY_SCHEDULE: 4.0}  # each needs a time limit of this many failover times
 PROJECT_HINT = "--compose PROJECT, --context NAME --namespace NAME, --label key=value or --containers a,b,c"
@@ -89,6 +93,7 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "
     with provide_copy(plan):
         detection = await_startup(plan, inspect, needs_system=False)
         copy = plan.copy
+        _show_database(plan, detection)
     if wants_scenarios:
         if openapi and not (api and api.document):
             problem = f"{openapi} is no file, and {api.service} serves no OpenAPI document as JSON there without a login" if api else ""
@@ -123,6 +128,26 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "
     if not detection.systems and not detection.application:
         select_only_system(detection, [])
     return 0 if not detection.systems or any(not system.wrong for system in detection.systems) else 254
+
+
+def _show_database(plan: Plan, detection: ProjectReport) -> None:
+    """If a system file describes an application, report the database behind it, with the file's load."""
+    if not has_toml_suffix(plan.target) or not detection.systems or detection.systems[0].wrong:
+        return
+    request_database(plan)
+    database = choose_database(plan)
+    if database is None:
+        return
+    application = detection.systems[0]
+    database.system = f"{application.system} on {database.system}"
+    database.target, database.workload, database.workloads = application.target, application.workload, application.workloads
+    database.nodes = [*(msgspec.structs.replace(row, role="application") for row in application.nodes), *database.nodes]
+    database.writes += application.writes
+    database.warnings += application.warnings
+    database.entry_points = []
+    detection.systems = [database]
+    for row in database.nodes:
+        detection.beside.pop(row.name, None)
 
 
 def _add_system_commands(plan: Plan, system: SystemReport) -> None:
@@ -226,7 +251,7 @@ def _print_survey_warnings(plan: Plan, system: SystemReport) -> None:
 
 def _has_preflight(plan: Plan) -> bool:
     """Return whether the target defines `preflight`, which warns or aborts at the start of the run."""
-    return load_target_class(plan.target).preflight is not Target.preflight
+    return load_target_class(get_faulted_plan(plan).target).preflight is not Target.preflight
 
 
 def _print_notice(line: str) -> None:
@@ -238,7 +263,17 @@ def apply_detected_settings(plan: Plan) -> SystemReport | None:
 
     This sets the failover time T, prints warnings, and notes what faults could destroy. It also works for targets in users' files.
     Return the system, or None if it was not inspected. Raise SetupError if the run's writes would destroy data.
+    For an application, all of this applies to the database behind it.
     """
+    own_system = _inspect_named_target(plan)
+    system = choose_database(plan) or own_system
+    if system is not None:
+        _adopt_survey(plan, system)
+    return system
+
+
+def _inspect_named_target(plan: Plan) -> SystemReport | None:
+    """Return the target's system. If it cannot be inspected, return None, and let the plan assume that faults endanger data."""
     if plan.via:
         parse_via(plan.via)
     target = load_target_class(plan.target)
@@ -256,9 +291,13 @@ def apply_detected_settings(plan: Plan) -> SystemReport | None:
         plan.admission = Admission(hazards=uninspected.add_containers(project.unknown))
         return None
     system = project.systems[0]
-    plan.admission = Admission(hazards=system.hazards)
     if system.unsafe:
         raise SetupError(f"{system.system}: {system.wrong}", "nothing was touched", system.way_out)
+    return system
+
+
+def _adopt_survey(plan: Plan, system: SystemReport) -> None:
+    plan.admission = Admission(hazards=system.hazards)
     if not system.answered and (plan.nemesis or plan.schedule):
         unknown = "the failover time T and risks to existing data are" if plan.is_borrowed else "the failover time T is"
         _print_notice(f"warning: the preflight check failed, so {unknown} unknown: {system.wrong}")
@@ -266,7 +305,6 @@ def apply_detected_settings(plan: Plan) -> SystemReport | None:
     if system.failover_s is not None and "T" not in plan.target_options:
         plan.target_options["T"] = system.failover_s
         _print_notice(f"failover time T = {system.failover_s:g} s, from the system's settings; override it with -o T=SECONDS")
-    return system
 
 
 def _select_pods(plan: Plan) -> ProjectReport:
@@ -331,6 +369,10 @@ def format_run_command(plan: Plan, system: SystemReport) -> str:
     if completed.service:
         parts += ["--service", ",".join(completed.service)]
     parts += format_target_options(load_target_class(system.target), completed.target_options)
+    own_options = select_own_options(system.target, completed.target_options)
+    for name, value in completed.target_options.items():
+        if name not in own_options:
+            parts += ["-o", f"{name}={mask_option(value)}"]
     if not completed.is_measured_in_episodes:
         parts += ["--time-limit", f"{completed.time_limit:g}"]
     return shlex.join(parts)

@@ -125,9 +125,13 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str], resources: ExitS
     if not plan.urls and (not plan.target or plan.attach):
         from splitbrain.harness.cli.commands.attached_runs import admit_attached_run
         from splitbrain.harness.cli.commands.look_command import apply_detected_settings, choose_default_faults, choose_target
+        from splitbrain.harness.store.resolve import has_database, request_database
 
+        if not is_plan_file(str(options["target"])):
+            request_database(plan)
         system = apply_detected_settings(plan) if plan.target else choose_target(plan, may_extend_time="time_limit" not in explicit)
-        if is_system_file(str(options["target"])) and "nemesis" not in explicit:  # --nemesis "" asks for no faults
+        is_new_application = has_database(plan) and not is_plan_file(str(options["target"]))
+        if (is_system_file(str(options["target"])) or is_new_application) and "nemesis" not in explicit:  # --nemesis "" asks for no faults
             choose_default_faults(plan)
         may_reduce_clients = "concurrency" not in explicit and not is_plan_file(str(options["target"]))
         admit_attached_run(plan, system, bool(options.get("yes")), may_reduce_clients)

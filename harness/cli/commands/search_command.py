@@ -42,7 +42,7 @@ from splitbrain.harness.run.fault_notices import announce_series, confirm_named_
 from splitbrain.harness.run.setup import choose_default_options, set_up
 from splitbrain.harness.store.plan import STORED_FIELDS, Plan, locate_files, read_plan
 from splitbrain.harness.store.provenance import mask_set_up, store_plan
-from splitbrain.harness.store.resolve import load_workload_class, make_target
+from splitbrain.harness.store.resolve import load_workload_class, make_target, request_database
 from splitbrain.harness.store.runs import report_write_errors
 
 SHRINK_TIME_SHARE = 0.25  # share of the time that is reserved for shrinking
@@ -200,6 +200,7 @@ def _build_plan(plan_options: Mapping[str, Any], options: SearchOptions) -> Plan
         plan.label = normalize_labels(plan_options["label"])
         separate_exclusions(plan)
         locate_files(plan)
+        request_database(plan)
     if is_system_file(target):
         check_origin(target, options.allow_code)
         apply_file_defaults(plan, options.explicit)

@@ -19,6 +19,7 @@ from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.experiments.attached_series import AttachedSeries, ClusterState, refuse_parallel_runs
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan, check_attach
+from splitbrain.harness.store.resolve import get_faulted_plan
 
 
 def open_attached_series(plan: Plan, jobs: int, scheduler: str, confirmed: bool, named: Collection[str] | None = None) -> AttachedSeries:
@@ -36,8 +37,9 @@ def open_attached_series(plan: Plan, jobs: int, scheduler: str, confirmed: bool,
         plan.api_server, plan.namespace_uid = namespace.server, namespace.uid
     plan.keep_data = False  # each of the many runs would keep its data
     system = apply_detected_settings(plan) if plan.target else choose_target(plan)
-    inspect = partial(inspect_project, plan.attach, plan.target_options, plan.target)
-    state = _summarize(plan, await_startup(plan, inspect, needs_system=False), was_detected=False)
+    faulted = get_faulted_plan(plan)
+    inspect = partial(inspect_project, plan.attach, faulted.target_options, faulted.target)
+    state = _summarize(faulted, await_startup(plan, inspect, needs_system=False), was_detected=False)
     if state.trouble:
         message = f"the cluster is not healthy, so its recovery from a run could not be checked: {state.trouble}"
         raise SetupError(message, "nothing was touched", "repair it first; `splitbrain look` shows its state")
@@ -48,7 +50,7 @@ def open_attached_series(plan: Plan, jobs: int, scheduler: str, confirmed: bool,
     limit_s = read_ready_timeout(plan)
     if limit_s is None:
         limit_s = scale_limit(STARTUP_LIMIT_S)
-    return AttachedSeries(lambda: _summarize(plan, inspect(), was_detected=system is not None), state, named, confirmed, limit_s)
+    return AttachedSeries(lambda: _summarize(faulted, inspect(), was_detected=system is not None), state, named, confirmed, limit_s)
 
 
 def _summarize(plan: Plan, project: ProjectReport, was_detected: bool) -> ClusterState:

@@ -18,7 +18,8 @@ from typing import Any
 
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import SplitbrainError, is_denied
-from splitbrain.harness.core.protocols.cluster import ClusterSpec, ExcludedContainer
+from splitbrain.harness.core.node_roles import make_application_cluster, make_target_site
+from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSpec, ExcludedContainer
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.target_loading import load_target_class, read_target_options
@@ -26,6 +27,8 @@ from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 
 WROTE_LABEL = "splitbrain.wrote"
+APPLICATION_LABEL = "splitbrain.wrote-application"  # the same, for an application in front of that target
+BROKEN_TIMEOUT_S = 5.0  # for the only attempt through nodes that have not recovered
 REMOVE_TIMEOUT_S, RETRY_INTERVAL_S = 20.0, 0.5
 KEY_BY_KEY_TIMEOUT_S = 60.0  # for one attempt of a system file, which may have to remove each key by itself
 USER_MODULE_PREFIX = "splitbrain_user_"  # the registry's prefix for modules from users' files
@@ -40,6 +43,14 @@ def cleanup_label(target: Target, run_id: str, keep: bool) -> dict[str, str]:
     options = {name: target.opt[name] for name, each in declared.items() if target.opt.get(name, each.default) != each.default}
     options |= target.variables  # for a secret, store only its variable's name
     return {WROTE_LABEL: json.dumps({"target": _locate_class(cls), "prefix": data_prefix(run_id), "options": options})}
+
+
+def list_cleanup_labels(spec: ClusterSpec) -> dict[str, str]:
+    """Return the record labels for the run's target, and for the application in front of it."""
+    labels = cleanup_label(spec.target, spec.run_id, spec.keep_data)
+    if spec.application is not None and (own := cleanup_label(spec.application, spec.run_id, spec.keep_data)):
+        labels[APPLICATION_LABEL] = own[WROTE_LABEL]
+    return labels
 
 
 def _locate_class(cls: type[Target]) -> str:
@@ -79,6 +90,31 @@ async def remove_run_data(target: Target, site: Any, run_id: str) -> tuple[int, 
         await asyncio.sleep(RETRY_INTERVAL_S)
 
 
+async def tidy_cluster(spec: ClusterSpec, cluster: ClusterDefaults) -> list[str]:
+    """Remove the data of a run that is ending. Return a message for each target through which some may be left."""
+    sites = [(spec.target, make_target_site(cluster))]
+    if spec.application is not None and cluster.needs_application_tidying:
+        sites.append((spec.application, make_target_site(make_application_cluster(cluster, spec.application))))
+    problems = []
+    for target, site in sites:
+        if not cleanup_label(target, spec.run_id, spec.keep_data):
+            continue
+        is_broken = isinstance(target, FileTarget) and not any(cluster.serves.get(node.name, True) for node in site.nodes)
+        removed, remaining = await (_remove_once if is_broken else remove_run_data)(target, site, spec.run_id)
+        spec.emit("tidied", {"removed": removed, "left": remaining})
+        problems += [remaining] if remaining else []
+    return problems
+
+
+async def _remove_once(target: Target, site: Any, run_id: str) -> tuple[int, str]:
+    """Make one short attempt, since the run has already waited for these nodes in vain."""
+    try:
+        return await asyncio.wait_for(call_hook(target.tidy, site, data_prefix(run_id)), scale_limit(BROKEN_TIMEOUT_S)), ""
+    except Exception:  # the verdict quotes the nodes' error
+        names = " ".join(node.label for node in site.nodes)
+        return 0, f"the run's data ({data_prefix(run_id)}…) can be removed only once {target.name} works again (docker restart {names})"
+
+
 def remove_recorded_data(label: str, run_id: str, open_site: Callable[[Target], AbstractAsyncContextManager[Any]]) -> tuple[int, str]:
     """Remove a killed run's data with the target that its label names. Raise SplitbrainError if that or its site cannot be opened."""
 
@@ -95,7 +131,7 @@ def remove_recorded_data(label: str, run_id: str, open_site: Callable[[Target], 
 
 def announce_scope(spec: ClusterSpec, left_out: Sequence[ExcludedContainer]) -> None:
     """Say what an attached run writes, and record and say which containers it leaves alone."""
-    if cleanup_label(spec.target, spec.run_id, spec.keep_data):
+    if cleanup_label(spec.application or spec.target, spec.run_id, spec.keep_data):
         spec.say(f"all data that clients write has {data_prefix(spec.run_id)} in its name, and is removed at the end")
     spec.emit("left-out", {"containers": [{"name": each.name, "why": each.why} for each in left_out]})
     if left_out:

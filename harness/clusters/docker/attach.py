@@ -85,7 +85,7 @@ def attach_to(engine: Engine, spec: ClusterSpec) -> tuple[list[Node], list[Exclu
         emit_origin(engine, spec, nodes[0].label)
     if spec.attach.is_borrowed:
         with engine.translate_errors("recording the attached containers"):
-            data_note = run_data.cleanup_label(spec.target, spec.run_id, spec.keep_data)
+            data_note = run_data.list_cleanup_labels(spec)
             docker_record.write_record(engine, spec.run_id, spec.owner_pid, [node.label for node in nodes], data_note)
     return nodes, left_out, shared
 

@@ -23,6 +23,7 @@ from splitbrain.harness.clusters.docker import folders as docker_folders
 from splitbrain.harness.clusters.docker import images, traced
 from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker import volumes as docker_volumes
+from splitbrain.harness.clusters.docker.application import locate_application
 from splitbrain.harness.clusters.docker.attach import attach_to
 from splitbrain.harness.clusters.docker.copies.disks_nodes import CopyDisks
 from splitbrain.harness.clusters.docker.copies.tracing import TracedCopy
@@ -44,7 +45,6 @@ from splitbrain.harness.clusters.docker.sdk_output import AttachedOutput, Create
 from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
 from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
 from splitbrain.harness.core.errors import LostError, SetupError
-from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.cluster import (
     EMPTY_ENV,
     Cluster,
@@ -347,6 +347,9 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         if self.spec.via:
             entry = self.entry_point = await resolve_entry_point(self._connected_engine, self.spec, cast(Cluster, self))
             await self._endpoints.choose({name: self._containers.snapshots[name] for name in entry.nodes}, [entry.port])
+        if (application := self.spec.application) is not None:
+            entry = self.entry_point = await self._in_thread(locate_application, self._connected_engine, application, self)
+            await self._endpoints.choose({name: self._containers.snapshots[name] for name in entry.nodes}, [*application.ports.values()])
         if self.apart:
             unused = self.apart.keys() - set(self.entry_point.nodes if self.entry_point else ())
             services, self.fragile = await self._in_thread(classify_non_members, self._connected_engine, self.nodes, unused)
@@ -455,10 +458,8 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         )
         for name, message in moved.items():  # reported even if the heal failed
             self.spec.emit("address-changed", {"node": name, "says": message})
-        if self._started and self.needs_tidying and run_data.cleanup_label(self.spec.target, self.run_id, self.spec.keep_data):
-            removed, remaining = await run_data.remove_run_data(self.spec.target, make_target_site(self), self.run_id)
-            self.spec.emit("tidied", {"removed": removed, "left": remaining})
-            problems += [remaining] if remaining else []
+        if self._started and self.needs_tidying:
+            problems += await run_data.tidy_cluster(self.spec, self)
         if self._baseline is not None:
             skipped = {node.name for node in self.nodes if self._nodes.is_stopped(node)} | self.finished
             for fields in await self._in_thread(self._baseline.describe_changes, self.serves, skipped, self.spec.logs):

@@ -89,8 +89,11 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
 
     def _on_exit(self, node: str, code: int, last_output: str) -> None:
         """Classify and report an exit that the run did not request. Called in the events thread."""
+        unused = set(self.apart)
+        if self.spec.application is not None and self.entry_point is not None:  # the final heal would restart it, and hide its crash
+            unused -= set(self.entry_point.nodes)
         exit_event = classify_exit(
-            self._connected_engine, self._other_runs, self._node(node), code, last_output, self.apart, bool(self.spec.target.ports)
+            self._connected_engine, self._other_runs, self._node(node), code, last_output, unused, bool(self.spec.target.ports)
         )
         self.finished |= {node} if exit_event.finished else set()
         self._exit_reports.report(exit_event.kind, {"node": node, "code": code, "says": exit_event.says})

@@ -11,7 +11,7 @@ from functools import partial
 
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.attached.run_data import WROTE_LABEL, data_prefix, remove_recorded_data
+from splitbrain.harness.clusters.attached.run_data import APPLICATION_LABEL, WROTE_LABEL, data_prefix, remove_recorded_data
 from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.clusters.detection import adopt_instance_options, detect_instances, find_listening
 from splitbrain.harness.clusters.docker.engine import RUN, Engine
@@ -28,15 +28,21 @@ def remove_leftover_data(engine: Engine, run_id: str, containers: Sequence[str])
     existing = [name for name in containers if _exists(engine, name)] if records else []
     if not existing:
         return [], []
-    try:
-        removed, left = remove_recorded_data(records[0]["Labels"][WROTE_LABEL], run_id, partial(_open_site, existing))
-    except SplitbrainError as error:  # a container is gone, a file, or the driver
-        removed, left = 0, f"its data ({data_prefix(run_id)}…) was not removed: {error.seen}"
-        if error.way_out:
-            left += f" (hint: {error.way_out})"
+    labels = records[0]["Labels"]
+    outcomes = [_remove_labelled(labels[name], run_id, existing) for name in (WROTE_LABEL, APPLICATION_LABEL) if name in labels]
+    removed = sum(count for count, _ in outcomes)
+    left = "; ".join(problem for _, problem in outcomes if problem)
     message = f"removed {format_count(removed, 'object')} that run {run_id} had written to {', '.join(existing)}"
     forget_hint = f"to leave the data and forget this run: docker volume rm {' '.join(volume['Name'] for volume in records)}"
     return [message] if removed else [], [f"{left}; {forget_hint}"] if left else []
+
+
+def _remove_labelled(label: str, run_id: str, containers: Sequence[str]) -> tuple[int, str]:
+    try:
+        return remove_recorded_data(label, run_id, partial(_open_site, containers))
+    except SplitbrainError as error:  # a container is gone, a file, or the driver
+        hint = f" (hint: {error.way_out})" if error.way_out else ""
+        return 0, f"its data ({data_prefix(run_id)}…) was not removed: {error.seen}{hint}"
 
 
 def _exists(engine: Engine, name: str) -> bool:

@@ -118,6 +118,7 @@ class ClusterSpec(NamedTuple):
     needs: frozenset[str] = frozenset()  # effects that the plan's faults need, such as a separate disk for each node
     caps: Caps = Caps()
     via: str = ""  # SERVICE[:PORT] of the entry point for the load
+    application: Target | None = None  # in front of `target`; it is then the entry point
 
 
 class Status(NamedTuple):
@@ -176,6 +177,7 @@ class ClusterDefaults(Defaults, Protocol):
     former_nodes: Sequence[Node] = ()  # those that were removed during the run, and so are no longer in `nodes`
     editor: NodeEditor | None = None  # only a disposable copy has one
     needs_tidying: bool = True  # cleared by an attached run that ends before its first write
+    needs_application_tidying: bool = False  # set before the first write through `ClusterSpec.application`
     serves: Mapping[str, bool] = MappingProxyType({})  # set by an attached run: whether each node was serving at the end
 
     @classmethod

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core import defaults
@@ -83,6 +83,7 @@ class EpisodeStage(NamedTuple):
     has_deposed_primary  returns whether a node still claims a role that another has taken over
     has_absent_nodes     returns whether a node has not rejoined since a fault
     has_served           returns whether the primary has served for long enough since the last fault
+    await_application    if the load goes to an application: waits for it to recover, and returns "" or why no episode may follow
     """
 
     start_ns: int
@@ -95,3 +96,4 @@ class EpisodeStage(NamedTuple):
     has_deposed_primary: Callable[[], bool]
     has_absent_nodes: Callable[[], bool]
     has_served: Callable[[], bool] = lambda: False
+    await_application: Callable[[], Awaitable[str]] | None = None

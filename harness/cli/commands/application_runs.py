@@ -1,0 +1,148 @@
+"""Decides which database is behind the application of a system file or client program, and records it in the plan."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+
+from splitbrain.harness.cli.commands.attached_runs import await_startup
+from splitbrain.harness.cli.diagnostics.look import SystemReport, inspect_project
+from splitbrain.harness.clusters.admission import print_notices
+from splitbrain.harness.clusters.application_map import ApplicationMap
+from splitbrain.harness.clusters.detection import DetectedSystem
+from splitbrain.harness.clusters.docker.project import open_project
+from splitbrain.harness.core.behind import (
+    AUTO,
+    DATABASE_OPTION,
+    NONE,
+    OPTION_PREFIX,
+    get_database_choice,
+    may_be_application,
+    qualify_options,
+)
+from splitbrain.harness.core.durations import AssumedSeconds
+from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
+from splitbrain.harness.core.primary_support import can_name_primary
+from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.system_files import FileTarget
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.resolve import get_faulted_plan, make_database, make_target
+
+UNTOUCHED = "nothing was touched"
+ALONE_HINT = f"-o {DATABASE_OPTION}={NONE} aims the faults at the application itself"
+
+
+def choose_database(plan: Plan) -> SystemReport | None:
+    """Replace the plan's option `database` by the name of a target, and return that system. Return None if there is none."""
+    choice = get_database_choice(plan.target, plan.target_options)
+    has_options = may_be_application(plan.target) and any(name.startswith(OPTION_PREFIX) for name in plan.target_options)
+    if choice == NONE and has_options:  # no target would check them, so a password could be stored
+        raise UsageError("options were given for a database, but the run has none", way_out=f"use -o {DATABASE_OPTION}={AUTO}")
+    if choice == NONE:
+        return None
+    is_required = choice != AUTO or has_options
+    del plan.target_options[DATABASE_OPTION]
+    application = make_target(plan)
+    if plan.namespace or plan.via or not plan.attach:
+        if is_required:
+            hint = "use --compose; to go through a web proxy, make that the application"
+            raise UsageError(f"-o {DATABASE_OPTION} needs Docker containers, and does not work with --via", way_out=hint)
+        return None
+    if not is_required and _describes_own_cluster(application):
+        return None
+    try:
+        project = _map_project(plan, application)
+    except SplitbrainError:
+        if is_required:
+            raise
+        return None  # the run will hit the same error, after it has reported any mistake in its options
+    system = _select_used(project) if choice == AUTO else _select_named(project, choice)
+    if system is None:
+        if is_required:
+            raise UsageError("options were given for a database, but none was found", UNTOUCHED, _suggest_databases(project))
+        return None
+    plan.target_options[DATABASE_OPTION] = system.target
+    try:
+        report = _inspect_database(plan, system)
+    except UsageError as error:
+        problem = f"{system.title} is behind {project.name}, but cannot be tested: {error.seen}"
+        if is_required:
+            raise UsageError(problem, UNTOUCHED, error.way_out) from error
+        print_notices([f"warning: {problem}; so the faults hit {project.name} itself, and no failover is tested", f"hint: {error.way_out}"])
+        del plan.target_options[DATABASE_OPTION]
+        return None
+    if not isinstance(application.failover_s, AssumedSeconds):  # the file states it
+        plan.target_options.setdefault("T", application.failover_s)
+    _announce(project, report)
+    return report
+
+
+def _describes_own_cluster(application: Target) -> bool:
+    """Return whether the file or program says things that only make sense if the faults hit its own nodes."""
+    if can_name_primary(application) or application.maintenance() or application.majority_outage_s is not None:
+        return True
+    return isinstance(application, FileTarget) and bool(application.disks.folders or application.snapshot_logs())
+
+
+def _map_project(plan: Plan, application: Target) -> ApplicationMap:
+    async def read_map() -> ApplicationMap:
+        async with open_project(plan.attach) as project:
+            return ApplicationMap(application, project.seen)
+
+    if not isinstance(application, FileTarget):  # the survey of a file has already waited for servers that are starting
+        await_startup(plan, partial(inspect_project, plan.attach, plan.target_options, plan.target), needs_health=False, needs_system=False)
+    return asyncio.run(read_map())
+
+
+def _select_used(project: ApplicationMap) -> DetectedSystem | None:
+    """Return the application's main database. Say why there is none, unless the target is no application at all."""
+    if not project.members or project.is_database():
+        return None
+    databases = project.list_databases()
+    if databases and not project.has_peers():
+        return databases[0]
+    why = f"{project.name} seems to be a cluster of its own" if databases else f"no supported database was found behind {project.name}"
+    others = f"; {_suggest_databases(project)}" if project.systems else ""
+    print_notices([f"note: {why}, so the faults hit its own containers{others}"])
+    return None
+
+
+def _select_named(project: ApplicationMap, name: str) -> DetectedSystem:
+    system = project.find_named_system(name)
+    if system is None:
+        raise UsageError(f"-o {DATABASE_OPTION} names no database that runs in these containers", UNTOUCHED, _suggest_databases(project))
+    if not project.members:
+        raise UsageError("the application is not among the running containers", UNTOUCHED, "start it, or correct its port or `services`")
+    if not system.instances.keys().isdisjoint(project.members):
+        raise UsageError(f"{system.title} runs in {project.name}, not behind it", UNTOUCHED, f"leave out -o {DATABASE_OPTION}")
+    return system
+
+
+def _suggest_databases(project: ApplicationMap) -> str:
+    choices = [f"-o {DATABASE_OPTION}={system.target} aims the faults at {system.title}" for system in project.systems]
+    return "; ".join(choices) or ALONE_HINT
+
+
+def _inspect_database(plan: Plan, system: DetectedSystem) -> SystemReport:
+    """Return the database's report. Raise UsageError if it lacks a login or a library, and SetupError if no run may begin now."""
+    make_database(plan)
+    own = get_faulted_plan(plan)
+    project = await_startup(own, partial(inspect_project, own.attach, own.target_options, own.target))
+    if not project.systems:
+        raise SetupError(f"{system.title} has stopped", UNTOUCHED, "start it, and try again")
+    report = project.systems[0]
+    if report.refused:
+        raise UsageError(report.wrong, way_out=qualify_options(report.way_out))
+    if report.unsafe or not report.answered:
+        raise SetupError(f"{report.system}: {report.wrong}", UNTOUCHED, f"{qualify_options(report.way_out)}; {ALONE_HINT}")
+    report.warnings = list(map(qualify_options, report.warnings))
+    return report
+
+
+def _announce(project: ApplicationMap, report: SystemReport) -> None:
+    members = ", ".join(f"{row.name} ({row.role or 'node'})" for row in report.nodes)
+    lines = [f"the load goes to {project.name}, and the faults to {report.system} behind it: {members}"]
+    for other in project.list_databases():
+        if other.target != report.target:
+            lines.append(f"note: {project.name} also uses {other.title}; -o {DATABASE_OPTION}={other.target} aims the faults at that")
+    print_notices(lines)

@@ -1,0 +1,91 @@
+"""The application's part in a run whose faults hit the database behind it (core/behind.py)."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+from splitbrain.harness.core.behind import BEHIND_EVENT
+from splitbrain.harness.core.node_roles import list_serving_nodes, make_application_cluster, make_target_site
+from splitbrain.harness.core.protocols.cluster import Say
+from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.readiness import await_ready, retry_hook
+from splitbrain.harness.core.util.user_code import call_hook
+from splitbrain.harness.run.application_recovery import ApplicationRecovery
+from splitbrain.harness.run.database_probe import DatabaseProbe
+from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.store.events import EventLog
+
+
+class Application:
+    """The application in front of a running database. In its own `running`, only its nodes belong to the target."""
+
+    def __init__(self, setup: Setup, database: Running, events: EventLog) -> None:
+        target, entry = setup.load_target, database.cluster.entry_point
+        assert entry is not None
+        self._database, self._entry, self._events = database, entry, events
+        self._op_timeout_s = setup.plan.op_timeout
+        self.name, self.nodes = entry.name, list(entry.nodes)
+        self.running = Running(target, make_application_cluster(database.cluster, target), self._make_access)
+        self._probe: DatabaseProbe | None = None
+        limit_s = float(target.opt["ready_timeout"])
+        self.recovery = ApplicationRecovery(events.now, self._get_serving_since, setup.workload.read_only, self._op_timeout_s, limit_s)
+
+    def _make_access(self, name: str) -> Access:
+        target, cluster, _ = self.running
+        node = next(node for node in (*cluster.nodes, *cluster.former_nodes) if node.name == name)
+        return target.access(node, make_target_site(cluster), self._op_timeout_s)
+
+    def _get_serving_since(self) -> int | None:
+        return 0 if self._probe is None else self._probe.get_serving_since()
+
+    def record(self) -> None:
+        """Record the application, and that the load goes through it."""
+        system = next(node.instance.system for node in self._database.cluster.nodes if node.instance and node.instance.serves)
+        self._events.emit(BEHIND_EVENT, {"application": self.name, "database": system, "nodes": self.nodes})
+        on_the_way = [node for node, program in self._entry.proxies.items() if program or node in self.nodes]
+        self._events.emit("via", {"nodes": self.nodes, "port": self._entry.port, "name": self.name, "proxies": on_the_way})
+
+    async def bring_up(self, folder: Path) -> None:
+        """Check the application and set it up, as if it were the run's only target. Then try the probe."""
+        target, cluster, access = self.running
+        for warning in await call_hook(target.preflight, make_target_site(cluster)):
+            self._events.emit("warning", {"says": warning})
+        await await_ready(target, cluster, access, folder)
+        self._database.cluster.needs_application_tidying = True
+        await retry_hook(target, "set_up", cluster, folder)
+        await self._prepare_probe()
+
+    async def _prepare_probe(self) -> None:
+        target, cluster, access = self._database
+        await call_hook(target.read_settings, access(list_serving_nodes(target, cluster)[0]))
+        probe = DatabaseProbe(self._database, self._events)
+        if obstacle := await probe.find_obstacle():
+            says = f"the database cannot be probed, so its outages cannot be told from those of {self.name}: {obstacle}"
+            self._events.emit("warning", {"says": says})
+        else:
+            self._probe = probe
+
+    @contextlib.asynccontextmanager
+    async def probe_database(self) -> AsyncIterator[None]:
+        """Probe the database during the block."""
+        if self._probe is None:
+            yield
+            return
+        probing = asyncio.create_task(self._probe.watch())
+        try:
+            yield
+        finally:
+            probing.cancel()
+            await asyncio.wait([probing])
+
+    async def await_recovery(self, say: Say, stop: asyncio.Event) -> list[dict[str, Any]]:
+        """Wait for the application after the final heal. Emit and return an event `not-recovered` for each node that stays broken."""
+        unrecovered = await self.recovery.wait(say, stop)
+        for fields in unrecovered:
+            self._events.emit("not-recovered", fields)
+        return unrecovered

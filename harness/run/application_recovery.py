@@ -1,0 +1,117 @@
+"""Decides from the load whether an application has recovered from its database's faults.
+
+A readiness check would not do: a pool may have only some broken connections, or only ones to a replica, which still answers reads.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field
+from typing import Any
+
+from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
+from splitbrain.harness.core.service import is_answer, is_read_only_txn
+from splitbrain.harness.run.interpreter import SECOND
+
+QUIET_S = 2.0  # a node has recovered if no request has failed for this much longer than one can hang
+POLL_S, ANNOUNCE_AFTER_S = 0.1, 8.0
+RECENT_REQUESTS, MIN_FAILURES = 50, 5
+
+
+@dataclass
+class _NodeLoad:
+    """What became of the requests to one node. Times are in ns."""
+
+    failed_at: int = 0
+    wrote_at: int = 0
+    was_writing: bool = False  # this and the next: before the first fault
+    early_outcomes: deque[bool] = field(default_factory=lambda: deque(maxlen=RECENT_REQUESTS))
+    errors: deque[str] = field(default_factory=lambda: deque(maxlen=RECENT_REQUESTS))  # "" for a success
+
+
+class ApplicationRecovery:
+    """Gives each node `limit_s` to recover, from when the last fault was lifted and the database served again.
+
+    `get_serving_since` returns that time for the database, or None while it is down.
+    """
+
+    def __init__(
+        self,
+        now: Callable[[], int],
+        get_serving_since: Callable[[], int | None],
+        read_only: Collection[str],
+        op_timeout_s: float,
+        limit_s: float,
+    ) -> None:
+        self._now, self._get_serving_since, self._read_only = now, get_serving_since, read_only
+        self._quiet_ns = (op_timeout_s + QUIET_S) * SECOND
+        self.limit_s = max(limit_s, 2 * self._quiet_ns / SECOND)
+        self._nodes: dict[str, _NodeLoad] = defaultdict(_NodeLoad)
+        self._faulted_at = 0
+
+    def note_fault(self) -> None:
+        """Note that a fault was just injected or lifted."""
+        self._faulted_at = self._now()
+
+    def observe(self, op: Op) -> None:
+        """Note a recorded operation."""
+        if not op.is_client:
+            if op.f not in ("heal", "log"):
+                self.note_fault()
+            return
+        if op.type == INVOKE or op.node is None:
+            return
+        load = self._nodes[op.node]
+        is_served = op.type == OK or (op.type == FAIL and is_answer(op.error))
+        is_read = op.f in self._read_only or (op.f == "txn" and is_read_only_txn(op.value))
+        load.errors.append("" if is_served else str(op.error))
+        if not is_served:
+            load.failed_at = op.time
+        elif not is_read:
+            load.wrote_at = op.time
+        if not self._faulted_at:
+            load.was_writing = bool(load.wrote_at)
+            load.early_outcomes.append(is_served)
+
+    def list_failing(self) -> list[str]:
+        """Return the nodes that do not yet serve as they did before the faults."""
+        return [node for node, load in self._nodes.items() if self._faulted_at and not self._has_recovered(load)]
+
+    def _has_recovered(self, load: _NodeLoad) -> bool:
+        if load.was_writing and load.wrote_at < self._faulted_at:
+            return False
+        if not all(load.early_outcomes):  # it had errors without any fault, so it need only write again
+            return True
+        return not load.failed_at or self._now() - load.failed_at >= self._quiet_ns
+
+    def _measure_wait_s(self) -> float:
+        """Return for how long the application has had a working database."""
+        serving_since = self._get_serving_since()
+        return 0.0 if serving_since is None else (self._now() - max(serving_since, self._faulted_at)) / SECOND
+
+    async def wait(self, say: Callable[[str], None], stop: asyncio.Event) -> list[dict[str, Any]]:
+        """Wait for all nodes, and return the fields of an event `not-recovered` for each that has had its time in vain."""
+        began, is_announced = self._now(), False
+        while (failing := self.list_failing()) and not stop.is_set():
+            waited_s = self._measure_wait_s()
+            broken = [node for node in failing if self._is_failing_now(self._nodes[node])]
+            if broken and waited_s >= self.limit_s:
+                return [{"node": node, "waited_s": round(waited_s, 1), "says": _describe_errors(self._nodes[node])} for node in broken]
+            if self._now() - began >= 2 * self.limit_s * SECOND:  # the database is down too, or errors are rare: the checkers decide
+                break
+            if waited_s >= ANNOUNCE_AFTER_S and not is_announced:
+                say(f"requests to {', '.join(failing)} still fail; waiting up to {self.limit_s:.0f} s (-o ready_timeout)")
+                is_announced = True
+            await asyncio.sleep(POLL_S)
+        return []
+
+    def _is_failing_now(self, load: _NodeLoad) -> bool:
+        return self._now() - load.failed_at < SECOND and sum(map(bool, load.errors)) >= MIN_FAILURES
+
+
+def _describe_errors(load: _NodeLoad) -> str:
+    errors = Counter(filter(None, load.errors))
+    commonest = errors.most_common(1)[0][0].removeprefix("Indefinite: ").removeprefix("Definite: ")
+    return f"{errors.total()} of its last {len(load.errors)} requests failed, most often with: {commonest}"
