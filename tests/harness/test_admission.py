@@ -331,7 +331,7 @@ async def admit_in_runs_process(plan, survey):
     orchestrator, target = object.__new__(run_orchestrator._Orchestrator), Own({"ready_timeout": 1.0})
     cluster, setup = (
         SimpleNamespace(needs_tidying=True, nodes=[]),
-        SimpleNamespace(workload=None, options={}, hazards=Hazards(no_restart="--rm")),
+        SimpleNamespace(application=None, load_target=None, workload=None, options={}, hazards=Hazards(no_restart="--rm")),
     )
     vars(orchestrator).update(plan=plan, target=target, cluster=cluster, folder=None, setup=setup, _run_with_deadline=run_with_deadline)
     with pytest.MonkeyPatch.context() as patch, contextlib.suppress(UsageError):
