@@ -4,6 +4,7 @@ It measures the outages that the clients saw (outages.py), also those of only so
 (costs.py). An outage is no anomaly by itself. These are, and none of them rules out a consistency model:
 
     outage-too-long  an outage exceeded --max-outage, or the `max_outage` of a schedule's line
+    latency-too-high the slowest 1 % of requests (latency.py) exceeded --max-latency, or the `max_latency` of a line
     majority-outage  an outage with a healthy majority exceeded what the target promises
     not-recovered    an operation that had succeeded before the faults was refused from the last fault to the end
 

@@ -9,18 +9,20 @@ import msgspec
 from splitbrain.checkers.availability.costs import make_cost
 from splitbrain.checkers.availability.files import HistoryFile, explain_unusable_times
 from splitbrain.checkers.availability.findings import Findings
-from splitbrain.checkers.availability.groups import assign_outages, group_overlapping
+from splitbrain.checkers.availability.groups import assign_outages, group_overlapping, split_into_turns
+from splitbrain.checkers.availability.latency_costs import LatencyCosts
 from splitbrain.checkers.availability.limits import Limits, judge_majority
 from splitbrain.checkers.availability.majority import Majority
 from splitbrain.checkers.availability.outages import Measured, Service
 from splitbrain.checkers.availability.partial import find_partial_outages
+from splitbrain.checkers.availability.probes import Probes
 from splitbrain.checkers.availability.recovery import judge_recovery
 from splitbrain.checkers.availability.requests import Requests
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.scattered import find_scattered_outages
 from splitbrain.checkers.availability.spans import SECOND, to_seconds
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.durations import parse_max_outage
+from splitbrain.harness.core.durations import parse_limit, parse_max_outage
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.history import History
 
@@ -42,11 +44,11 @@ class Availability:
         resolution_s  the length below which no outage is reported
         """
         if not context.is_run:
-            return _check_file(history, context) if context.max_outage else Verdict(True)
+            return _check_file(history, context) if context.max_outage or context.max_latency else Verdict(True)
         run = Run(history, context)
         default_limit_s = parse_max_outage(context.max_outage, run.failover_s)
         promised_s = run.get_field("failover", "promised_s")
-        if not run.faults and default_limit_s is None and promised_s is None:
+        if not run.faults and default_limit_s is None and promised_s is None and not context.max_latency:
             return Verdict(True)
         requests = Requests(history, context.read_only)
         services = {kind: Service(kind, requests, run.observation) for kind in ("writes", "reads")}
@@ -56,12 +58,18 @@ class Availability:
 
         limits = Limits(run, services, default_limit_s, findings)
         majority = Majority(run)
+        probes = Probes(run)
+        latencies = LatencyCosts(run, list(services.values()), parse_limit("max_latency", context.max_latency, run.failover_s), findings)
+        default_loss_s = parse_limit("max_loss", context.max_loss, run.failover_s)
         costs = []
-        for group in assign_outages(group_overlapping(run.faults), outages):
-            cost = make_cost(run, services, group)
+        for group in assign_outages(group_overlapping(split_into_turns(run.faults)), outages):
+            cost = make_cost(run, services, probes, group)
             limits.judge(group, cost)
+            latencies.judge(group, cost)
+            accepted = (run.get_limit(fault, "max_loss_s", default_loss_s) for fault in group.faults)
+            cost.max_loss_s = max((loss_s for loss_s in accepted if loss_s is not None), default=None)
             judge_majority(run, majority, promised_s, group, cost, findings)
-            is_notable = cost.too_long or any(outage.length >= MIN_UNPROVOKED_NS for outage in group.outages)
+            is_notable = cost.too_long or cost.too_slow or any(outage.length >= MIN_UNPROVOKED_NS for outage in group.outages)
             if group.faults or is_notable:
                 costs.append(cost)
         resolution_s = to_seconds(max(service.resolution for service in services.values()))
@@ -69,11 +77,12 @@ class Availability:
 
 
 def _check_file(history: History, context: CheckContext) -> Verdict:
-    limit_s = parse_max_outage(context.max_outage) or 0.0
-    if obstacle := explain_unusable_times(history, limit_s):
+    limit_s = parse_max_outage(context.max_outage)
+    latency_s = parse_limit("max_latency", context.max_latency)
+    if obstacle := explain_unusable_times(history, max(limit_s or 0.0, latency_s or 0.0)):
         return Verdict("unknown", reasons=[obstacle])
     file = HistoryFile(history)
-    return file.judge(find_all_outages(file.requests, list(file.services.values())), limit_s)
+    return file.judge(find_all_outages(file.requests, list(file.services.values())), limit_s, latency_s)
 
 
 def find_all_outages(requests: Requests, services: list[Service]) -> list[Measured]:

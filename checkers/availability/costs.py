@@ -9,32 +9,35 @@ import numpy as np
 from splitbrain.checkers.availability.groups import Group, get_end, get_onset
 from splitbrain.checkers.availability.majority import find_victims
 from splitbrain.checkers.availability.outages import MAX_PAUSE_NS, Measured, Service
+from splitbrain.checkers.availability.probes import Probes
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import NEVER, SECOND, Span, join_spans, measure_within, to_seconds
 from splitbrain.harness.check.episodes import get_episode
 from splitbrain.harness.check.intervals import describe_fault_clause, name_fault
 from splitbrain.harness.core.fault_costs import NO_FAULT, NO_FAULT_OCCASION, FaultCost, Outage
+from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT
 from splitbrain.harness.core.util.formatting import format_count
 
 MAX_NAMED_FAULTS, MAX_NAMED_KEYS = 2, 3
 MAX_POLL_DELAY_NS = 3 * SECOND  # a poll may show a new primary this much later than the clients found it
 
 
-def make_cost(run: Run, services: Mapping[str, Service], group: Group) -> FaultCost:
+def make_cost(run: Run, services: Mapping[str, Service], probes: Probes, group: Group) -> FaultCost:
     """Return what this group of faults cost."""
     lifted = max(map(get_end, group.faults), default=group.window.end)
     cost = FaultCost(
         fault=NO_FAULT,
         occasion=NO_FAULT_OCCASION,
-        ops=[fault.invoked for fault in group.faults],
+        ops=list(dict.fromkeys(fault.invoked for fault in group.faults)),
         from_s=to_seconds(group.window.start),
         to_s=None if lifted == NEVER else to_seconds(lifted),
         writes=summarize_outages(services["writes"], group),
         reads=summarize_outages(services["reads"], group),
+        database=probes.summarize(group.window),
     )
     if group.faults:
         _add_names(cost, run, group)
-        _add_failover(cost, run, services["writes"], group)
+        _add_failover(cost, run, services["writes"], probes, group)
         _add_rejoin(cost, run, group, lifted)
     return cost
 
@@ -94,13 +97,13 @@ def _add_names(cost: FaultCost, run: Run, group: Group) -> None:
         cost.fault += f" + {unnamed} more"
         cost.occasion = f"{format_count(len(group.faults), 'fault')} overlapped"
         cost.steps = [name_fault(fault, run.node_count) for fault in group.faults]
-        _name_after_episode(cost, run, group)
-    hit = (find_victims(fault, run.context.nodes).intersection(run.list_primaries(fault.start)) for fault in group.faults)
+    _name_after_episode(cost, run, group)
+    hit = (find_victims(fault, run.context.servers).intersection(run.list_primaries(fault.start)) for fault in group.faults)
     cost.primaries = sorted(set[str]().union(*hit))
 
 
 def _name_after_episode(cost: FaultCost, run: Run, group: Group) -> None:
-    """Rename a row whose faults all belong to one play of an episode. That name says more than one of the faults."""
+    """Rename a row whose faults all belong to one play of an episode. That name says more than one of many faults."""
     injections = set(cost.ops)
     plays = [play for play in run.plays if any(fault.invoked in injections for fault in play.faults)]
     if len(plays) != 1:
@@ -109,6 +112,11 @@ def _name_after_episode(cost: FaultCost, run: Run, group: Group) -> None:
     if any(get_episode(fault) != play.name for fault in group.faults):
         return
     share = "" if all(fault.invoked in injections for fault in play.faults) else "part of "
+    cost.says = next((str(event.get("says", "")) for event in run.events[EPISODE_EVENT] if event["name"] == play.name), "")
+    if not cost.steps:  # its few faults say more, but the rows of one episode must be recognisable as such
+        if share:
+            cost.fault += f" in episode {play.name}"
+        return
     kinds = ", ".join(dict.fromkeys(fault.kind for fault in group.faults))
     cost.fault, cost.occasion = f"{share}episode {play.name}", f"{share}the episode {play.name} ({kinds}) ran"
 
@@ -119,7 +127,7 @@ def _join_phrases(phrases: list[str], separator: str) -> str:
     return separator.join(phrases)
 
 
-def _add_failover(cost: FaultCost, run: Run, writes: Service, group: Group) -> None:
+def _add_failover(cost: FaultCost, run: Run, writes: Service, probes: Probes, group: Group) -> None:
     """Add the first node that became primary within the window, and when it first served a write."""
     window = group.window
     earlier = [term for term in run.terms if term.start <= window.start]
@@ -131,9 +139,20 @@ def _add_failover(cost: FaultCost, run: Run, writes: Service, group: Group) -> N
         return
     term = min(successors, key=lambda term: term.start)
     cost.new_primary = term.node
-    served_at = _find_first_service(run, writes, group, term.node, term.start)
+    if cost.database is None:
+        served_at = _find_first_service(run, writes, group, term.node, term.start)
+    else:  # the application may find the new primary much later, or never
+        served_at = _find_first_probe(probes, cost.database, term.start)
     if served_at is not None and (term.end is None or served_at <= term.end + MAX_POLL_DELAY_NS):
         cost.new_primary_s = to_seconds(served_at - window.start)
+
+
+def _find_first_probe(probes: Probes, outage: Outage, seen_at: int) -> int | None:
+    """Return when a primary that a poll first showed at `seen_at` served its first probe, or None if it never did."""
+    if outage.down_s and outage.from_s * SECOND <= seen_at <= outage.to_s * SECOND + MAX_POLL_DELAY_NS:
+        return round(outage.to_s * SECOND) if outage.ended else None
+    later = probes.served_at[np.searchsorted(probes.served_at, seen_at) :]
+    return int(later[0]) if len(later) else None
 
 
 def _find_first_service(run: Run, writes: Service, group: Group, node: str, seen_at: int) -> int | None:
@@ -153,7 +172,10 @@ def _find_first_service(run: Run, writes: Service, group: Group, node: str, seen
 def _add_rejoin(cost: FaultCost, run: Run, group: Group, lifted: int) -> None:
     latest: dict[str, int] = {}
     for fault in sorted(group.faults, key=get_end):
-        latest |= run.find_rejoin_times(fault)
+        times = run.find_rejoin_times(fault)
+        if fault not in run.faults:  # a turn of a rolling restart lasts until its node is back, unless it never is
+            times = {node: time for node, time in times.items() if time == NEVER and node in fault.value["nodes"]}
+        latest |= times
     cost.not_rejoined = sorted(node for node, time in latest.items() if time == NEVER)
     if latest and not cost.not_rejoined and lifted != NEVER:
         cost.rejoined_s = to_seconds(max(0, max(latest.values()) - lifted))

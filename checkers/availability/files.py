@@ -1,4 +1,4 @@
-"""Applies --max-outage to the history file of another tool, such as Jepsen.
+"""Applies --max-outage and --max-latency to the history file of another tool, such as Jepsen.
 
 Such a file lacks what a run records. Its errors and its nemesis's operations have any names, so it does not say when a fault ended: an
 outage is only dated by the nemesis's last operation. If it names no nodes, the clients count as those of one entry point.
@@ -16,6 +16,7 @@ import numpy as np
 from splitbrain.checkers.availability.costs import measure_longest_gap, summarize_outages
 from splitbrain.checkers.availability.findings import Findings
 from splitbrain.checkers.availability.groups import Group, get_onset
+from splitbrain.checkers.availability.latency_costs import LatencyCosts
 from splitbrain.checkers.availability.limits import UNDECIDED, Limits
 from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS, Measured, Observation, Service
 from splitbrain.checkers.availability.requests import Ints, Requests
@@ -100,7 +101,7 @@ class HistoryFile:
         observation = Observation(self._nemesis[0].time if self._nemesis else NEVER, NEVER, blind=(), max_backoff=0)
         self.services = {kind: Service(kind, self.requests, observation) for kind in ("writes", "reads")}
 
-    def judge(self, outages: Sequence[Measured], limit_s: float) -> Verdict:
+    def judge(self, outages: Sequence[Measured], limit_s: float | None, latency_s: float | None) -> Verdict:
         """Return the verdict, with a row for each operation of the nemesis that an outage followed."""
         findings = Findings(self.requests)
         unrecorded = Run(History([]), CheckContext())  # no fault has a limit of its own, and no event excuses an outage
@@ -111,8 +112,15 @@ class HistoryFile:
             costs.append(self._make_cost(group, self._nemesis[position] if position >= 0 else None, limit_s))
             limits.judge_outages(group, costs[-1])
         whole = Group([], Span(0, NEVER))
-        findings.doubts += self._list_unobserved(whole, limit_s)
-        findings.doubts = findings.doubts or self._list_failing_reads(limit_s)
+        if limit_s is not None:
+            findings.doubts += self._list_unobserved(whole, limit_s)
+            findings.doubts = findings.doubts or self._list_failing_reads(limit_s)
+        if latency_s is not None:  # the file does not say how long each fault lasted
+            costs.append(FaultCost("whole history", [], 0.0, None, "the whole history is counted", max_outage_s=limit_s))
+            if not outages:
+                costs[-1].writes = summarize_outages(self.services["writes"], whole)
+            latencies = LatencyCosts(unrecorded, list(self.services.values()), latency_s, findings)
+            latencies.judge(Group([], whole.window, list(outages)), costs[-1])
         # The usual hints name the options of a run.
         findings.doubts = [msgspec.structs.replace(doubt, hint=PRECISION_HINT) for doubt in findings.doubts]
         if not costs:
@@ -128,7 +136,7 @@ class HistoryFile:
             groups.setdefault(position, []).append(outage)
         return groups
 
-    def _make_cost(self, group: Group, last: Op | None, limit_s: float) -> FaultCost:
+    def _make_cost(self, group: Group, last: Op | None, limit_s: float | None) -> FaultCost:
         cost = FaultCost(NO_FAULT, [], to_seconds(group.window.start), None, "no fault had been recorded", max_outage_s=limit_s)
         if last is not None:
             cost.fault, cost.from_s = f"after {last.f} (#{last.index})", to_seconds(last.time)

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from splitbrain.checkers.availability.outages import Measured
 from splitbrain.checkers.availability.requests import Requests
 from splitbrain.checkers.availability.spans import SECOND, to_seconds
+from splitbrain.harness.core.durations import format_latency
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 
@@ -18,7 +19,8 @@ MAX_ERROR_CHARS = 120
 
 class _Violation(NamedTuple):
     reason: Reason
-    outage: Measured
+    length: int
+    anomaly: Anomaly
 
 
 def name_subject(outage: Measured) -> str:
@@ -43,7 +45,18 @@ class Findings:
 
     def add_violation(self, type_: str, headline: str, outage: Measured, hint: str) -> None:
         """Add an anomaly, with the outage as its evidence."""
-        self._violations.append(_Violation(Reason(type_, headline, self.describe(outage), hint), outage))
+        reason = Reason(type_, headline, self.describe(outage), hint)
+        self._violations.append(_Violation(reason, outage.length, self._make_anomaly(reason, outage)))
+
+    def add_slowness(self, headline: str, request: int, p99: int, hint: str) -> None:
+        """Add the anomaly `latency-too-high`, with a request that took at least the 99th percentile."""
+        requests = self._requests
+        start, end = int(requests.start[request]), int(requests.end[request])
+        detail = f"the request at {start / SECOND:.1f} s (#{requests.invoke[request]}) waited {format_latency((end - start) / SECOND)}"
+        reason = Reason("latency-too-high", headline, detail, hint)
+        ops = [int(index) for index in (requests.invoke[request], requests.done[request]) if index >= 0]
+        witness = {"from_s": to_seconds(start), "to_s": to_seconds(end), "p99_s": to_seconds(p99)}
+        self._violations.append(_Violation(reason, p99, Anomaly(reason.code, reason.describe(), ops, witness=witness)))
 
     def describe(self, outage: Measured) -> str:
         """Say which ops show an outage."""
@@ -63,17 +76,16 @@ class Findings:
             return Verdict("unknown" if self.doubts else True, reasons=self.doubts[:1], facts=facts)
         counts = Counter[str]()
         anomalies, reasons = [], []
-        for violation in sorted(self._violations, key=lambda each: (each.reason.code != "not-recovered", -each.outage.length)):
+        for violation in sorted(self._violations, key=lambda each: (each.reason.code != "not-recovered", -each.length)):
             type_ = violation.reason.code
             counts[type_] += 1
             if counts[type_] == 1:
                 reasons.append(violation.reason)
             if counts[type_] <= MAX_ANOMALIES:
-                anomalies.append(self._make_anomaly(violation))
+                anomalies.append(violation.anomaly)
         return Verdict(False, anomalies=anomalies, counts=dict(counts), reasons=reasons, facts=facts)
 
-    def _make_anomaly(self, violation: _Violation) -> Anomaly:
-        reason, outage = violation
+    def _make_anomaly(self, reason: Reason, outage: Measured) -> Anomaly:
         shown = [outage.before, *outage.unserved[:1], *outage.unserved[-1:], outage.after]
         ops = {int(max(self._requests.invoke[request], self._requests.done[request])) for request in shown if request is not None}
         witness = {

@@ -47,8 +47,7 @@ class Limits:
             self._judge_outage(outage, self._list_suspects(group, outage), cost)
 
     def _get_limit(self, fault: FaultInterval) -> float | None:
-        value = self._run.history.ops[fault.invoked].value
-        return float(value["max_outage_s"]) if isinstance(value, dict) and "max_outage_s" in value else self._default_s
+        return self._run.get_limit(fault, "max_outage_s", self._default_s)
 
     def _find_largest_limit(self, faults: Sequence[FaultInterval]) -> float | None:
         return max((limit_s for limit_s in map(self._get_limit, faults) if limit_s is not None), default=self._default_s)
@@ -101,7 +100,7 @@ class Limits:
             self._findings.doubts.append(Reason(UNDECIDED, headline, hint=PRECISION_HINT))
         elif unseen > max(limit_s * SECOND, MIN_OUTAGE_NS, *judged):
             headline = f"writes were not observed for {unseen / SECOND:.1f} s, which is more than the limit of {limit_s:g} s"
-            detail = f"too few clients asked, they got only negative answers, or the harness stalled, when {cost.occasion}"
+            detail = f"too few clients asked, they got only slow or negative answers, or the harness stalled, when {cost.occasion}"
             self._findings.doubts.append(Reason(UNDECIDED, headline, detail, PRECISION_HINT))
 
 

@@ -9,6 +9,8 @@ yet: perhaps nobody asked, or only the clients of a replica or of a dead node di
   of the other kind.
 - The harness was running, and had neither disconnected its clients nor held their writes.
 
+A gap between slow answers is no outage either: see `is_only_slow`.
+
 Example: n1 serves a write at 1.0 s. Its next write, at 1.1 s, and all others fail, the last one on n2 at 4.8 s. n2 serves a write at
 5.0 s. Writes were down for 3.9 s. That may be 0.1 s too little, and 0.2 s too much.
 """
@@ -29,6 +31,7 @@ from splitbrain.checkers.availability.spans import SECOND, Span, intersect_spans
 MIN_OUTAGE_NS = SECOND // 4
 USUAL_LATENCIES = 3  # an outage must also be this many times as long as a usual request, which matters for slow clients
 MAX_PAUSE_NS = SECOND
+NEIGHBOURING_GAPS = 2  # a gap is compared with the requests within this many of its lengths
 
 
 class Observation(NamedTuple):
@@ -87,6 +90,22 @@ class Measured(NamedTuple):
         return self.gap.end - self.gap.start
 
 
+def is_only_slow(gap: Span, sent_at: Ints, served_at: Ints) -> bool:
+    """Return whether a gap is usual for the latency just before or after it, given all successes in order of their ends.
+
+    A request that hangs through a failover has quick ones on both sides. Those that hung with it are on neither side.
+    """
+    length = gap.end - gap.start
+    reach = NEIGHBOURING_GAPS * length
+    for side in (Span(gap.start - reach, gap.start), Span(gap.end, gap.end + reach)):
+        near = slice(*np.searchsorted(served_at, side, side="right"))
+        is_outside = (served_at[near] <= gap.start) | (sent_at[near] >= gap.end)
+        latencies = (served_at[near] - sent_at[near])[is_outside]
+        if len(latencies) and length < USUAL_LATENCIES * np.median(latencies):
+            return True
+    return False
+
+
 class Service:
     """The load's requests of one kind (`members`). `served` has the successful ones in order of their ends, which are in `served_at`."""
 
@@ -135,8 +154,20 @@ class Service:
             if end - start < self.resolution:
                 continue
             outage = self._measure_gap(Span(start, end), before, after)
-            if outage.length >= self.resolution:
+            if outage.length >= self.resolution and not self._is_slowness(outage):
                 yield outage
+
+    def _is_slowness(self, outage: Measured) -> bool:
+        """Return whether the nodes that answered around a gap failed no request in it, and were merely slow."""
+        nodes = self.requests.node
+        answering = [nodes[request] for request in (outage.before, outage.after) if request is not None]
+        if np.isin(nodes[outage.unserved], answering).any():
+            return False
+        return is_only_slow(outage.gap, *self._answer_times)
+
+    @cached_property
+    def _answer_times(self) -> tuple[Ints, Ints]:
+        return self.requests.start[self.served], self.served_at
 
     def _list_answers(self, span: Span, is_last: bool) -> Ints:
         """Return the negative answers within the span that show a working node, in order of their ends.

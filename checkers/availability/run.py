@@ -50,6 +50,11 @@ class Run:
         """Return a field of the first event of this kind."""
         return self.events[event][0].get(name, default) if self.events[event] else default
 
+    def get_limit(self, fault: FaultInterval, name: str, default_s: float | None) -> float | None:
+        """Return a limit of the line that injected a fault, such as `max_outage_s`, or else the default."""
+        value = self.history.ops[fault.invoked].value
+        return float(value[name]) if isinstance(value, dict) and name in value else default_s
+
     def list_primaries(self, time: int) -> list[str]:
         """Return the nodes that were primary at this time."""
         return list_primaries_at(self.terms, time)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.list_append.dependencies import TOO_MANY_PAIRS_REASON, Edges, has_too_many_pairs, infer_dependencies
+from splitbrain.checkers.list_append.erasure import erase_lost_txns
 from splitbrain.checkers.list_append.explanation import explain_cycle, explain_finding
 from splitbrain.checkers.list_append.final_state import count_lost_appends
 from splitbrain.checkers.list_append.phenomena import find_phenomena
@@ -37,7 +38,7 @@ from splitbrain.checkers.transactions.verdicts import (
 )
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.compiled.policy import use_kernels
-from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.history import History
 
@@ -77,6 +78,10 @@ class ListAppend:
         verdict = self._check_history(history, context)
         verdict.at_end = count_lost_appends(history, context)
         return verdict
+
+    def erase_lost_writes(self, history: History, context: CheckContext, may_vanish: Callable[[Op], bool]) -> list[Op]:
+        """Return the ops to replace, so that the lost transactions never happened."""
+        return list(erase_lost_txns(history, context, may_vanish))
 
     def _check_history(self, history: History, context: CheckContext) -> Verdict:
         expected = self.consistency or model_named(context.expected or STRICT_SERIALIZABLE)

@@ -17,7 +17,7 @@ from splitbrain.harness.check.node_changes import list_remaining_servers
 from splitbrain.harness.check.protocol import CheckContext, Model, Phase, known_models
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.behind import list_application_nodes
-from splitbrain.harness.core.durations import parse_max_outage
+from splitbrain.harness.core.durations import LIMITS, name_limit_option, parse_limit
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.target import node_names
@@ -51,7 +51,7 @@ class CheckRequest(NamedTuple):
     order           what shows real time in a file: its "lines", its "times", or "both", which must then give the same verdict
     renamed         the operations to check under another name, each as OLD=NEW
     skipped         the names of the operations to leave out
-    max_outage      the option --max-outage, which replaces a run's own
+    max_outage      the option --max-outage, which replaces a run's own; likewise `max_latency` and `max_loss`
     """
 
     as_model: str = ""
@@ -67,6 +67,14 @@ class CheckRequest(NamedTuple):
     renamed: tuple[str, ...] = ()
     skipped: tuple[str, ...] = ()
     max_outage: str = ""
+    max_latency: str = ""
+    max_loss: str = ""
+
+    @property
+    def limits(self) -> dict[str, str]:
+        """The limits on the cost of a fault that are set, by name."""
+        values = (self.max_outage, self.max_latency, self.max_loss)
+        return {name: value for name, value in zip(LIMITS, values, strict=True) if value}
 
     @property
     def rewrites(self) -> bool:
@@ -111,22 +119,31 @@ def read_case(path: Path, request: CheckRequest) -> Case:
         with suppress(UsageError):
             return _read_run_case(path.parent, request)
     case = _read_file_case(path, request)
-    return _add_outage_limit(case, request.max_outage) if request.max_outage else case
+    return _add_limits(case, request) if request.limits else case
 
 
-def _add_outage_limit(case: Case, max_outage: str) -> Case:
-    """Return a history file's case with the availability checker. Raise UsageError if the limit cannot apply."""
+def _add_limits(case: Case, request: CheckRequest) -> Case:
+    """Return a history file's case with the limits, and the availability checker if they need it."""
+    for name, value in request.limits.items():
+        _check_file_limit(case, name, value)
+    case.context.max_outage, case.context.max_latency, case.context.max_loss = request.max_outage, request.max_latency, request.max_loss
+    if not request.max_outage and not request.max_latency:
+        return case
+    case.history.note_interpretation("outages are as the clients saw them: a history file does not show whether the test itself stalled")
+    return case._replace(specs=[*case.specs, CheckerSpec(AVAILABILITY)])
+
+
+def _check_file_limit(case: Case, name: str, value: str) -> None:
+    """Raise UsageError if a limit cannot apply to a history file."""
+    option = name_limit_option(name)
     history = case.history
     if "run" in history.header:
-        problem = f"--max-outage needs this run's record of its stalls, and {case.path} is checked as a plain history"
-        raise UsageError(problem, way_out="give the run's folder without --as, or leave --max-outage out")
-    if parse_max_outage(max_outage, 1.0) != parse_max_outage(max_outage, 2.0):
-        raise UsageError(f"{case.path} has no failover time T", way_out="give the limit in seconds, such as --max-outage 10s")
+        problem = f"{option} needs this run's record of its events, and {case.path} is checked as a plain history"
+        raise UsageError(problem, way_out=f"give the run's folder without --as, or leave {option} out")
+    if parse_limit(name, value, 1.0) != parse_limit(name, value, 2.0):
+        raise UsageError(f"{case.path} has no failover time T", way_out=f"give the limit in seconds, such as {option} 10s")
     if history.by_sessions or not any(op.time for op in history.ops):
-        raise UsageError(f"{case.path} has no times to measure outages by", way_out="check Jepsen's history.edn, or leave --max-outage out")
-    history.note_interpretation("outages are as the clients saw them: a history file does not show whether the test itself stalled")
-    case.context.max_outage = max_outage
-    return case._replace(specs=[*case.specs, CheckerSpec(AVAILABILITY)])
+        raise UsageError(f"{case.path} has no times to apply {option} to", way_out=f"check Jepsen's history.edn, or leave {option} out")
 
 
 def _read_file(path: Path, request: CheckRequest) -> History:
@@ -269,8 +286,11 @@ def _read_run_case(folder: Path, request: CheckRequest) -> Case:
     context.service_lines = ServiceLines(folder / "logs", events)
     context.read_only |= frozenset(workload.read_only)
     context.max_outage = request.max_outage or plan.max_outage
-    if context.max_outage and (plan.steps or plan.crash):
-        raise UsageError(f"{folder} has no continuous load to measure outages by", way_out="leave --max-outage out")
+    context.max_latency = request.max_latency or plan.max_latency
+    context.max_loss = request.max_loss or plan.max_loss
+    if (limits := plan.limits | request.limits) and (plan.steps or plan.crash):
+        options = " and ".join(map(name_limit_option, limits))
+        raise UsageError(f"{folder} has no continuous load to measure the cost of a fault by", way_out=f"leave {options} out")
     kinds = {"directed" if plan.steps else "load", *read_inside(folder, context)}
     run_checkers = [
         CheckerSpec(name) for name, runs in collect_declarations("checkers", "RUNS").items() if any(kind in runs for kind in kinds)

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.check import placeholders
+from splitbrain.harness.check.accepted_loss import accept_losses
 from splitbrain.harness.check.assumptions import annotate_assumptions, describe_guess
 from splitbrain.harness.check.both_orders import confirm_by_times, sort_case
 from splitbrain.harness.check.budget import Job, run_jobs
@@ -24,6 +25,7 @@ from splitbrain.harness.check.discarded_data import withdraw_after_discard
 from splitbrain.harness.check.doubtful_replies import describe_doubtful_replies, weigh_doubtful_replies
 from splitbrain.harness.check.doubts import withdraw_if_in_doubt
 from splitbrain.harness.check.failed_writes import annotate_failed_writes
+from splitbrain.harness.check.fault_costs import add_fault_costs
 from splitbrain.harness.check.first_check import check_soonest
 from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.check.inside import add_inside_gaps
@@ -131,6 +133,8 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     }
     verdicts = misfits | run_jobs([job for job in jobs[False] if job.name not in inline_verdicts], *request.budget) | inline_verdicts
     _downgrade_if_nothing_observed(case, request, verdicts)
+    deciding_checkers = {job.name: checkers[job.name] for job in jobs[False]}
+    verdicts = accept_losses(case, request, deciding_checkers, verdicts)
     verdicts = discard_if_tracer_lost(verdicts, context.events)
     verdicts = withdraw_after_discard(verdicts, history, context.events)
     verdicts |= check_dead_answers(history, context)
@@ -146,7 +150,6 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     verdicts |= {name: Verdict(True, facts=verdict.facts, at_end=verdict.at_end) for name, verdict in informing_verdicts.items()}
     results = combine_verdicts(case.path, verdicts, context.expected, notes)
     results.seed = case.seed
-    deciding_checkers = {job.name: checkers[job.name] for job in jobs[False]}
     results = withdraw_if_in_doubt(case, results, deciding_checkers, verdicts)
     results.incomplete = incomplete
     with _note_if_fails("the description of the rules", results.incomplete):
@@ -163,7 +166,7 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     elif results.valid is True:
         with _note_if_fails("the search for overlapping operations", results.incomplete):
             results.notes += note_missing_overlap(history)
-    if context.max_outage and not context.is_run:
+    if (context.max_outage or context.max_latency) and not context.is_run:
         _describe_outages(case, results)
     if results.valid is False:  # its summary shows no notes
         results.warnings += history.interpretations
@@ -276,8 +279,6 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
 
 
 def _describe_outages(case: Case, results: Results) -> None:
-    from splitbrain.harness.check.fault_costs import add_fault_costs
-
     with _note_if_fails("the table of fault costs", results.incomplete):
         add_fault_costs(case, results)
 

@@ -20,7 +20,8 @@ from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.store.results import Results
 
 MIN_EXPLAINED_SHARE = 0.5  # of the symptoms, by all named risks together; it must be exceeded
-AVAILABILITY_TYPES = frozenset({"outage-too-long", "majority-outage", "not-recovered", "unexpected-exit"})  # not about data
+# These anomalies are not about data.
+AVAILABILITY_TYPES = frozenset({"outage-too-long", "latency-too-high", "majority-outage", "not-recovered", "unexpected-exit"})
 GENERAL_CASES = {"power-cut": "crash", "lone-primary": "failover", "replica-read": "stale-read"}  # of these special mechanisms
 Symptom = TypeVar("Symptom")
 

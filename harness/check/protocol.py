@@ -107,7 +107,7 @@ class Phase(msgspec.Struct):
 
 
 class CheckContext(msgspec.Struct):
-    """What a checker knows beyond the history. For a file, all fields but `expected`, `is_printed` and `max_outage` are empty.
+    """What a checker knows beyond the history. For a file, all fields but `expected`, `is_printed` and the limits are empty.
 
     expected  the promised consistency model (a name in elle_models.tsv)
     nodes     the names of the nodes that clients talk to
@@ -119,7 +119,7 @@ class CheckContext(msgspec.Struct):
     logs      node -> file -> lines; each file is read on access
     is_printed  the file is a history.txt or a jepsen.log, which cannot mark final reads
     read_only   the workload's operations that change nothing
-    max_outage  the option --max-outage, or ""
+    max_outage  the option --max-outage, or ""; likewise `max_latency` and `max_loss`
     statuses    the samples of `Target.node_status`, in `records`
     assertions  what the nodes reported through an Antithesis SDK, in `records`
     service_lines  finds what the services logged at some time, without reading whole files
@@ -140,6 +140,8 @@ class CheckContext(msgspec.Struct):
     statuses: Records[StatusSample] = msgspec.field(default_factory=lambda: Records([]))
     assertions: Records[AssertionRecord] = msgspec.field(default_factory=lambda: Records([]))
     service_lines: ServiceLines | None = None
+    max_latency: str = ""
+    max_loss: str = ""
 
     @property
     def servers(self) -> list[str]:

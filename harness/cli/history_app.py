@@ -19,6 +19,8 @@ from splitbrain.harness.cli.shared_options import (
     Details,
     Json,
     Junit,
+    MaxLatency,
+    MaxLoss,
     MaxOutage,
     Store,
     flag,
@@ -58,6 +60,8 @@ def check(
     rename: Rename = [],
     skip: Skip = [],
     max_outage: MaxOutage = "",
+    max_latency: MaxLatency = "",
+    max_loss: MaxLoss = "",
     require_faults: Annotated[bool, flag("--require-faults", "Report UNKNOWN if a fault could not be injected.", CHECKING)] = False,
     timeout: CheckTimeout = defaults.CHECK_TIMEOUT,
     memory: CheckMemory = defaults.CHECK_MEMORY_MB,
@@ -84,7 +88,8 @@ def check(
     request = CheckRequest(
         as_, format, consistency, Budget(timeout, memory), failed_cas, require_faults, parse_json_options(option), allow_code
     )
-    request = request._replace(order=order, renamed=tuple(rename), skipped=tuple(skip), max_outage=max_outage)
+    request = request._replace(order=order, renamed=tuple(rename), skipped=tuple(skip))
+    request = request._replace(max_outage=max_outage, max_latency=max_latency, max_loss=max_loss)
     return check_command(paths, request, json, details, junit)
 
 
@@ -105,6 +110,8 @@ def explain(
     ] = defaults.MINIMIZE_PATIENCE,
     consistency: Consistency = "",
     max_outage: MaxOutage = "",
+    max_latency: MaxLatency = "",
+    max_loss: MaxLoss = "",
     failed_cas: FailedCas = "nothing",
     option: CheckerOptions = [],
     order: Order = "both",
@@ -127,7 +134,8 @@ def explain(
     from splitbrain.harness.cli.options import parse_json_options
 
     request = CheckRequest(as_, format, consistency, Budget(timeout, memory), failed_cas, False, parse_json_options(option), allow_code)
-    request = request._replace(order=order, renamed=tuple(rename), skipped=tuple(skip), max_outage=max_outage)
+    request = request._replace(order=order, renamed=tuple(rename), skipped=tuple(skip))
+    request = request._replace(max_outage=max_outage, max_latency=max_latency, max_loss=max_loss)
     return explain_command(path, request, OutputOptions(minimize, out, anomaly, most, patience, dot))
 
 

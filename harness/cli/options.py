@@ -15,7 +15,7 @@ import msgspec
 
 from splitbrain.harness.check.case import Budget, CheckRequest
 from splitbrain.harness.core import defaults
-from splitbrain.harness.core.durations import parse_max_outage
+from splitbrain.harness.core.durations import check_limits
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import MASK, mask_option
 from splitbrain.harness.core.registry import check_consistency
@@ -40,7 +40,7 @@ def validate_request(request: CheckRequest) -> None:
     """Raise UsageError if the options of `check` or `explain` are invalid regardless of the history."""
     check_consistency(request.consistency)
     check_budget(request.budget)
-    parse_max_outage(request.max_outage)
+    check_limits(request.limits)
     if request.failed_cas not in ("nothing", "observes"):
         raise UsageError(f"--failed-cas is {request.failed_cas!r}", way_out="use --failed-cas nothing or --failed-cas observes")
     if request.order not in ("lines", "times", "both"):

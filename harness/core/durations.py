@@ -9,10 +9,13 @@ from __future__ import annotations
 import math
 import re
 import sys
+from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
 
+# The limits on what a fault may cost, by their names in plans, schedules and the Python API.
+LIMITS = ("max_outage", "max_latency", "max_loss")
 _NUMBER = r"\d++(?:\.\d++)?"
 _UNIT = r"(?:ms|s|m|h|T)"
 _TERM = re.compile(rf"({_NUMBER})\s*({_UNIT})?")
@@ -50,6 +53,29 @@ def format_time(value_s: float) -> str:
     return f"{round(value_s * 1000)}ms" if round(value_s * 1000) % 1000 else f"{round(value_s)}s"
 
 
+def format_latency(seconds: float) -> str:
+    """Format a latency: `5.6 ms`, `520 ms`, `1.25 s`."""
+    if seconds >= 1:
+        return f"{round(seconds, 2):g} s"
+    return f"{round(seconds * 1000, 1 if seconds < 0.01 else 0):g} ms"
+
+
+def name_limit_option(name: str) -> str:
+    """Return the option that sets one of the LIMITS."""
+    return "--" + name.replace("_", "-")
+
+
+def parse_limit(name: str, value: str, failover_s: float = 1.0) -> float | None:
+    """Return the seconds of one of the LIMITS, or None if it was not given. Raise UsageError if it is no time."""
+    return parse_seconds(value, failover_s, name_limit_option(name)) if value else None
+
+
+def check_limits(limits: Mapping[str, str]) -> None:
+    """Raise UsageError if one of these LIMITS is no time."""
+    for name, value in limits.items():
+        parse_limit(name, value)
+
+
 def parse_max_outage(value: str, failover_s: float = 1.0) -> float | None:
     """Return the seconds of --max-outage, or None if it was not given. Raise UsageError if it is no time."""
-    return parse_seconds(value, failover_s, "--max-outage") if value else None
+    return parse_limit("max_outage", value, failover_s)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 NO_FAULT, NO_FAULT_OCCASION = "no fault", "no fault had been injected"
+LOSS_ACCEPTED, LOSS_NOT_ACCEPTED = "loss-accepted", "loss-not-accepted"  # codes of reasons; the first is also a checker's fact
 
 
 class Outage(msgspec.Struct, omit_defaults=True):
@@ -29,6 +30,23 @@ class Outage(msgspec.Struct, omit_defaults=True):
     others_s: float = 0.0
 
 
+class Latency(msgspec.Struct, omit_defaults=True):
+    """How long requests took, including those that waiting clients did not send.
+
+    median_s, p99_s  the median and the 99th percentile
+    cut_off          over 1 % waited and then failed, so their answers would have taken longer
+    healthy_median_s, healthy_p99_s  the same before the first fault
+    up_p99_s         the 99th percentile without the outages, if those have their own limit; the latency limit then applies to this
+    """
+
+    median_s: float
+    p99_s: float
+    cut_off: bool = False
+    healthy_median_s: float | None = None
+    healthy_p99_s: float | None = None
+    up_p99_s: float | None = None
+
+
 class FaultCost(msgspec.Struct, omit_defaults=True):
     """What one fault, or a group of overlapping ones, cost.
 
@@ -50,6 +68,15 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
     max_outage_s    the limit that applies, from --max-outage or the schedule
     too_long        an outage exceeded that limit
     majority_down_s how long writes or reads were down while a majority of the nodes was healthy
+    says            what its episode does, in a sentence
+    database        behind an application: the longest outage of the probe that wrote to the database directly
+    failed_share    the share of requests that failed or timed out, from 0 to 1; `healthy_failed_share` is that before the first fault
+    latency         absent if no request was answered
+    max_latency_s   the limit on its 99th percentile; `too_slow` if it was exceeded
+    doubled         how many writes took effect more than once; absent if the run cannot count them
+    lost_from_s     when the first lost write was acknowledged
+    loss_s          the seconds of writes that were lost: `lost_over_s`, or the age of the first if later writes survived the fault
+    max_loss_s      the accepted `loss_s`; `lost_too_much` if it was exceeded
     """
 
     fault: str
@@ -72,6 +99,18 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
     steps: list[str] = []
     lost_in_doubt: int = 0
     maybe_lost: int = 0
+    says: str = ""
+    database: Outage | None = None
+    failed_share: float | None = None
+    healthy_failed_share: float | None = None
+    latency: Latency | None = None
+    max_latency_s: float | None = None
+    too_slow: bool = False
+    doubled: int | None = None
+    lost_from_s: float | None = None
+    loss_s: float | None = None
+    max_loss_s: float | None = None
+    lost_too_much: bool = False
 
 
 class Burst(msgspec.Struct):

@@ -70,6 +70,7 @@ FINAL_READ_ANOMALIES = (
     "unseen",
     "not-recovered",
     "outage-too-long",
+    "latency-too-high",
     "majority-outage",
     "replicas-differ",
 )  # only the check of a complete run reveals these, so their runs must not stop early

@@ -112,6 +112,7 @@ ANOMALY_MEANINGS: dict[str, str] = {
     "replica-divergence": "replicas hold different data",
     # runs
     "not-recovered": "a node or an operation did not recover after all faults were healed",
+    "latency-too-high": "the slowest 1 % of requests took longer than the limit",
     "outage-too-long": "writes or reads were down for longer than the limit",
     "majority-outage": "the system stopped serving for longer than it promises, although a majority of its nodes was healthy",
     "unexpected-exit": "a node's process exited although no fault had killed it",

@@ -20,6 +20,7 @@ from splitbrain.harness.check.inside import describe_what_held
 from splitbrain.harness.clusters.backends.crash_states import summarize_crash_states
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS, format_damaged_files
 from splitbrain.harness.core.aliases import format_exclusions, format_name_list
+from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED
 from splitbrain.harness.core.util.formatting import escape_line, format_count, format_times
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, CUT_SHORT, Anomaly
@@ -37,7 +38,7 @@ from splitbrain.harness.report.episodes import describe_episodes
 from splitbrain.harness.report.example import describe_example, get_missing_item
 from splitbrain.harness.report.expectation import describe_checked, describe_expected, describe_failure, format_model, hint_at_options
 from splitbrain.harness.report.failures import isolate_failure
-from splitbrain.harness.report.fault_costs import describe_longest_outage, format_cost_table
+from splitbrain.harness.report.fault_costs import describe_accepted_loss, describe_longest_outage, format_cost_table
 from splitbrain.harness.report.headline import DETAIL_LABEL, REST_LABEL, arrange_reasons, list_hints
 from splitbrain.harness.report.key_names import find_run_prefix, strip_prefix
 from splitbrain.harness.report.maelstrom_terms import name_wait_option
@@ -70,13 +71,14 @@ LABEL_COLUMNS = 16  # columns before the text
 OTHERS_LABEL = "also found"
 OUTAGE_LABEL = "outage"
 TABLE_LABEL = "fault costs"  # it is not printed: the table has a heading of its own
+TABLE_INDENT = "  "
 ALERT_LABELS = ("cut short", "two primaries", "not exercised", "final wait", "warning", "left broken", "left behind", "your data")
 COPY_LABEL = "test a copy"
 COMMAND_LABELS = (COPY_LABEL, "replay", "run again", "try again", "try the fix", "full evidence", "crashed data", "details")
 UNWRAPPED_LABELS = (*ALERT_LABELS, *COMMAND_LABELS, "pattern", "to accept", "path")  # they are, or may have, something to copy
 NEXT_STEP_LABEL = "next step"
-# The codes of a valid verdict's reasons that the parts `allowed`, `not tested` and `never fired` state.
-SHOWN_ELSEWHERE = (ALLOWED_ANOMALIES, "fault-not-tested", "idle-line")
+# The codes of a valid verdict's reasons that the headline and the parts `allowed`, `not tested` and `never fired` state.
+SHOWN_ELSEWHERE = (LOSS_ACCEPTED, ALLOWED_ANOMALIES, "fault-not-tested", "idle-line")
 HARMLESS_WAIT = "this is no violation by itself, and the final reads showed none"
 HARMLESS_DIFFERENCE = "this is no violation: clients saw none, and replicas may differ unless the target promises identical ones"
 HARMLESS_PRIMARIES = "this is no violation: a replaced primary may not know it yet, and clients saw no harm from it"
@@ -92,7 +94,7 @@ def get_output_width() -> int:
 
 def format_summary(results: Results, width: int = WIDTH) -> list[str]:
     """Return the lines of the whole summary. `brief_history.py` writes the short one that the terminal shows by default."""
-    parts = add_cost_table(build_summary_parts(results), results)
+    parts = add_cost_table(build_summary_parts(results), results, width=width)
     return [line for label, text in parts for line in wrap_paragraph(label, text, width)]
 
 
@@ -122,10 +124,10 @@ def collect_parts(results: Results, writers: Iterable[Callable[[Results], Iterab
     return [(label, shown) for label, text in parts if (shown := _prepare_text(label, text, prefix, results))]
 
 
-def add_cost_table(parts: list[tuple[str, str]], results: Results, most: int | None = None) -> list[tuple[str, str]]:
+def add_cost_table(parts: list[tuple[str, str]], results: Results, most: int | None = None, width: int = 0) -> list[tuple[str, str]]:
     """Return the parts with the `most` costliest faults below the headline, and below the rest of its reasons."""
     with isolate_failure("the table of fault costs", results.path) as failed:
-        table = "\n".join(map(escape_line, format_cost_table(results, most)))
+        table = "\n".join(map(escape_line, format_cost_table(results, most, (width or get_output_width()) - len(TABLE_INDENT))))
         above = 1 + sum(label in (DETAIL_LABEL, REST_LABEL) for label, _ in parts)
         return [*parts[:above], (TABLE_LABEL, table), *parts[above:]] if table else parts
     return [*parts, *(("warning", escape_line(failure)) for failure in failed)]
@@ -243,7 +245,7 @@ def wrap_paragraph(label: str, text: str, width: int) -> list[str]:
     A command is never broken, so that it can be copied: the terminal wraps it.
     """
     if label == TABLE_LABEL:
-        return [f"  {row}" for row in text.split("\n")]
+        return [TABLE_INDENT + row for row in text.split("\n")]
     prefix = f"{label:<9}" if label.isupper() else format_labelled(label)
     margin = " " * len(prefix)
     is_verdict = label.isupper()
@@ -388,12 +390,14 @@ def _describe_clean_check(results: Results) -> str:
     amount = f" in {format_count(ops, 'operation')}" if ops else ""
     if "by_f" in stats and succeeded < ops:
         amount += f" ({succeeded:,} succeeded)"
+    if accepted := describe_accepted_loss(results):
+        return f"{accepted}; no other violation was found{amount}"
     return f"no violation of {describe_checked(results) or name_guarantee(results.expected) or rules} was found{amount}"
 
 
 def _describe_unknown(results: Results) -> Iterator[Part]:
-    headline, rest = arrange_reasons(results.list_reasons())
-    yield "UNKNOWN", headline
+    headline, rest = arrange_reasons([reason for reason in results.list_reasons() if reason.code != LOSS_ACCEPTED])
+    yield "UNKNOWN", "; ".join(filter(None, [headline, describe_accepted_loss(results)]))
     yield from rest
     # Only if the checkers of the history itself finished can it be said that they found nothing.
     checked = results.checkers.keys() - RUN_CHECKERS and RUN_CHECKERS.issuperset(list_undecided_checkers(results))

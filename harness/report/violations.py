@@ -10,12 +10,12 @@ from typing import NamedTuple
 from splitbrain.harness.check.final_state import ON_NO_NODE, describe_complete_data, describe_losses, may_only_be_late
 from splitbrain.harness.check.final_wait import get_expired_limit_s
 from splitbrain.harness.check.inside import INSIDE_TYPES
-from splitbrain.harness.core.fault_costs import FaultCost
+from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED, FaultCost
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Loss, Reason
 from splitbrain.harness.report.cause import LOCK_ANOMALY_PREFIX, has_several_candidates, needs_no_fault
 from splitbrain.harness.report.crashes import CRASH
-from splitbrain.harness.report.fault_costs import describe_occasion
+from splitbrain.harness.report.fault_costs import describe_accepted_loss, describe_occasion
 from splitbrain.harness.report.headline import MAX_HEADLINE_CHARS
 from splitbrain.harness.report.meanings import describe_anomaly, describe_anomaly_type, format_anomaly_count
 from splitbrain.harness.report.statements import count_statements
@@ -27,7 +27,7 @@ SEVERITY_ORDER = ("lost-write", "lost-update", "dirty-update", "G1a", "G0", "dup
 SEARCH_TYPES = frozenset({"nonlinearizable", "nonsequential", "nonserializable", "not-snapshot-isolated"})  # reported once per object
 STALE_READ_TYPES = frozenset({"stale-read", "nonlinearizable"})  # types about stale reads, if these are not allowed
 # These types break no consistency model. They come after all others, in this order.
-RECOVERY_TYPES = ("not-recovered", "replicas-differ", "outage-too-long", "majority-outage")
+RECOVERY_TYPES = ("not-recovered", "replicas-differ", "outage-too-long", "majority-outage", "latency-too-high")
 MAX_HEADLINE_FAULTS = 2  # more overlapping ones could only be counted, which would say nothing
 STORED_MARGIN_S = 2.0  # how far from a fault earlier releases allowed the last lost write to be
 COUNTED_WRITES = ("adds", "appends")  # values of `AtEnd.of` whose items are one write each
@@ -68,7 +68,18 @@ def rank_violations(results: Results) -> Violations:
         return Violations([defect, *sentences], others, None, names_cause=True)
     if not sentences:
         sentences = [results.reason or "a checker rejected the history"]
-    return Violations(sentences, others, leading_reason, names_cause=bool(leading_reason))
+    return Violations(_add_loss_limit(sentences, results), others, leading_reason, names_cause=bool(leading_reason))
+
+
+def _add_loss_limit(sentences: list[str], results: Results) -> list[str]:
+    """Add to the headline that a loss was accepted, or why it was not."""
+    headline, *rest = sentences
+    if accepted := describe_accepted_loss(results):
+        return [f"{headline}; {accepted}", *rest]
+    for reason in results.list_reasons():
+        if reason.code == LOSS_NOT_ACCEPTED:
+            return [f"{headline}; {reason.headline}", *filter(None, [reason.detail]), *rest]
+    return sentences
 
 
 def describe_types(results: Results, types: list[str], most: int = MAX_DESCRIBED_TYPES) -> list[str]:
@@ -104,6 +115,8 @@ def breaks_model(results: Results) -> bool:
 
 def find_losing_fault(results: Results) -> FaultCost | None:
     """Return the fault that cost all lost writes, if there is one, and the final reads of all nodes show that they are lost."""
+    if describe_accepted_loss(results):
+        return None
     losses = [counts for counts in results.at_end if counts.on_no_node]
     if len(losses) != 1 or losses[0].of not in COUNTED_WRITES:
         return None
@@ -143,7 +156,9 @@ def _may_replicas_differ(results: Results) -> bool:
 
 
 def is_data_missing(results: Results) -> bool:
-    """Return whether some final read lacks acknowledged data."""
+    """Return whether some final read lacks acknowledged data, beyond an accepted loss."""
+    if describe_accepted_loss(results):
+        return False
     return any(counts.on_no_node or counts.on_some_nodes for counts in results.at_end)
 
 
@@ -239,6 +254,8 @@ def _is_subject_of_cause(results: Results, anomaly: Anomaly) -> bool:
 
 def describe_lost_data(results: Results) -> list[str]:
     """Return sentences about data that is lost, missing on some nodes, or was seen late, worst first."""
+    if describe_accepted_loss(results):  # the headline states it
+        return []
     # A dequeue with unknown outcome may or may not have taken one of a queue's missing elements.
     at_least = any("emptied" in each.witness and each.witness.get("crashed") for each in results.anomalies)
     late = not STALE_READ_TYPES.isdisjoint(results.broken)

@@ -6,12 +6,14 @@ The plan records the decision as its `load_style`, so that a replay of the recor
 from __future__ import annotations
 
 import inspect
-from collections.abc import Mapping
+import tomllib
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.core.protocols.capabilities import RemovableSet, own_name
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.store.plan import Plan
 
 
@@ -19,6 +21,22 @@ def settle_load_style(plan: Plan) -> None:
     """Give a plan with the default faults the extended load, unless it has a style."""
     if not plan.load_style and "default" in plan.nemesis and not plan.schedule:
         plan.load_style = "extended"
+
+
+def accepts_loss(plan: Plan) -> bool:
+    """Return whether the plan, or a line of its schedule, accepts a loss of writes."""
+    if plan.max_loss or not plan.schedule:
+        return bool(plan.max_loss)
+    try:
+        lines = tomllib.loads(find("schedules", "named")(plan.schedule).read_text("utf-8-sig")).get("line", [])
+        return any("max_loss" in line or "max-loss" in line for line in lines)
+    except (OSError, ValueError, TypeError, RecursionError):  # reading the schedule reports that
+        return False
+
+
+def choose_loss_workload(plan: Plan, workloads: Sequence[str]) -> str:
+    """Return the first of a target's workloads that shows every lost write; "" if there is none, or no loss is accepted."""
+    return next((name for name in workloads if name in ("set", "write-once")), "") if accepts_loss(plan) else ""
 
 
 def imply_set_options(plan: Plan, is_sweep: bool) -> Mapping[str, Any]:
@@ -35,6 +53,8 @@ def imply_set_options(plan: Plan, is_sweep: bool) -> Mapping[str, Any]:
 def may_add_removes(plan: Plan, target: Target) -> bool:
     """Return whether a set load may remove elements without being asked to."""
     if plan.load_style != "extended" or plan.workload != "set" or "removes" in plan.workload_options:
+        return False
+    if plan.max_loss:  # a lost remove is not counted as a lost write
         return False
     if plan.is_borrowed:  # its owner has agreed only to the writes that the target lists
         return False
@@ -63,4 +83,4 @@ def _has_replaced_only_add(client: type) -> bool:
 def should_read_first(plan: Plan, workload: Workload) -> bool:
     """Return whether writes are held after some outages. A limit on outages needs the most exact measurement, and so every write."""
     has_readers = isinstance(workload, Workload) and workload.has_readers
-    return has_readers and plan.load_style == "extended" and not plan.max_outage
+    return has_readers and plan.load_style == "extended" and not plan.max_outage and not plan.max_latency

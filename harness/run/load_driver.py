@@ -25,6 +25,7 @@ from splitbrain.harness.core.durations import AssumedSeconds
 from splitbrain.harness.core.errors import Definite, SplitbrainError
 from splitbrain.harness.core.generators import Thread
 from splitbrain.harness.core.generators.bursts import stagger_in_bursts
+from splitbrain.harness.core.generators.spare_clients import SpareClients
 from splitbrain.harness.core.node_roles import (
     find_other_services,
     get_non_target_nodes,
@@ -382,6 +383,8 @@ class LoadDriver:
         fault_phase_timer = asyncio.get_running_loop().call_later(plan.healthy, self._enter_phase, "fault")
         disk_sync = asyncio.create_task(self._settle_disks(plan.healthy / 2))
         load = self.routes.route_load(pace_load(self.workload, plan.rate, plan.seed, self.fixed_load)) if plan.rate else None
+        if load is not None and self.setup.application is not None:
+            load = SpareClients(load, plan.op_timeout)
         if load is not None and not self.fixed_load and should_read_first(plan, self.workload):
             load = ReadsFirst(WriteGate(self.workload.read_only, self.events.emit), load)
         if load is not None and self.fixed_load:

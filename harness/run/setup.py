@@ -10,6 +10,7 @@ import inspect
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
+from splitbrain.harness.check.accepted_loss import WORKLOAD_HINT, CountsLosses
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.hazards import Hazards, assume_worst
 from splitbrain.harness.core.node_roles import expects_controllers
@@ -27,7 +28,7 @@ from splitbrain.harness.core.registry import find, is_registered, list_registere
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.urls import URL_CLUSTER
 from splitbrain.harness.run.crashes.needs import explain_unpromised, list_crash_effects
-from splitbrain.harness.run.default_load import imply_set_options, may_add_removes, settle_load_style
+from splitbrain.harness.run.default_load import accepts_loss, choose_loss_workload, imply_set_options, may_add_removes, settle_load_style
 from splitbrain.harness.run.operator_faults import find_reservations, list_hooks, restrict_mechanisms
 from splitbrain.harness.run.status_sampler import list_invariants
 from splitbrain.harness.run.steps import read_steps
@@ -156,12 +157,16 @@ class Setup(NamedTuple):
         shard_keys = [shard.key for shard in list_shards(self.load_target)]
         promise = get_promise(self.load_target, self.workload, self.options)
         may_remove = may_add_removes(self.plan, self.load_target)
-        return create_workload(nodes, self.plan, self.workload, self.options, run_id, shard_keys, promise, may_remove)
+        workload = create_workload(nodes, self.plan, self.workload, self.options, run_id, shard_keys, promise, may_remove)
+        if accepts_loss(self.plan) and not any(issubclass(find("checkers", spec.name), CountsLosses) for spec in workload.judges()):
+            raise UsageError(f"the workload {workload.name} cannot count lost writes, so no loss can be accepted", way_out=WORKLOAD_HINT)
+        return workload
 
 
 def set_up(plan: Plan, sweep: SweepSettings | None = None) -> Setup:
     """Resolve the plan. Raise UsageError for names that do not exist, do not fit together, or do not work on this cluster."""
     target = make_target(plan)
+    plan.workload = plan.workload or choose_loss_workload(plan, target.workloads)
     workload = load_workload_class(plan, target)
     plan.workload = plan.workload or workload.name
     if isinstance(target, FileTarget):

@@ -20,6 +20,7 @@ import tomli_w
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.compose_option import find_override_file, join_compose_files, split_compose_files
+from splitbrain.harness.core.durations import LIMITS
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.protocols.cluster import Attach, Ssh
@@ -85,6 +86,8 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     final_wait: float = defaults.FINAL_WAIT  # how long final reads wait for replicas
     full_final_wait: bool = False  # the user chose `final_wait`, so the wait goes on even if the replicas make no progress
     max_outage: str = ""  # a time as in schedules, such as "10s" or "2T"; a longer outage is an anomaly
+    max_latency: str = ""  # likewise, for the slowest 1 % of the requests under a fault
+    max_loss: str = ""  # how many seconds of acknowledged writes a fault may lose
     steps: list[dict[str, Any]] = []  # for a directed run: replaces load and faults (harness/run/steps.py)
     crash: dict[str, Any] = {}  # for a run with one crash of a sweep: replaces load and faults (crashes.py)
     target_options: dict[str, Any] = {}
@@ -190,6 +193,12 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
         """The consistency model that the user chose, else the one that the target promises. "" means the workload's own."""
         return self.consistency or self.promised
 
+    @property
+    def limits(self) -> dict[str, str]:
+        """The limits on the cost of a fault that are set, by name."""
+        values = (self.max_outage, self.max_latency, self.max_loss)
+        return {name: value for name, value in zip(LIMITS, values, strict=True) if value}
+
     def threads(self, nodes: int) -> int:
         """Return the number of client threads: `concurrency` is a number, or a multiple of the nodes such as `2n`."""
         text = self.concurrency.strip()
@@ -269,8 +278,9 @@ def plan_from_mapping(mapping: dict[str, Any], source: str) -> Plan:
         given.setdefault("full_final_wait", not is_listed_default)
     if "check_memory_mb" in given:  # a stored plan lists every key, so one without this key is from before frequent snapshots
         given.setdefault("frequent_snapshots", False)
-    if type(given.get("max_outage")) in (int, float):
-        given["max_outage"] = str(given["max_outage"])
+    for name in LIMITS:
+        if type(given.get(name)) in (int, float):
+            given[name] = str(given[name])
     if type(given.get("concurrency")) is int:
         given["concurrency"] = str(given["concurrency"])
     try:

@@ -21,6 +21,7 @@ from splitbrain.harness.core.behind import (
     select_own_options,
 )
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.generators.spare_clients import count_spare_clients
 from splitbrain.harness.core.masking import MASK, find_passwords, register_secrets
 from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.capabilities import (
@@ -137,6 +138,8 @@ def create_workload(
     consistency = plan.expected or cls.model
     is_promised = bool(plan.expected) or (promise is not None and bool(promise.model))
     threads = plan.threads(len(nodes))
+    if has_database(plan):
+        threads += count_spare_clients(plan.op_timeout)
     return cls(WorkloadContext(tuple(nodes), threads, f"{run_id}-", options, consistency, plan.seed, shard_keys, is_promised, may_remove))
 
 

@@ -23,7 +23,7 @@ import msgspec
 
 from splitbrain.harness.compiled.policy import make_command_environment
 from splitbrain.harness.core.compose_option import PROJECT_NAME, join_compose_files, split_compose_files
-from splitbrain.harness.core.durations import parse_max_outage
+from splitbrain.harness.core.durations import check_limits
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, UsageError, strip_error_prefix
 from splitbrain.harness.core.registry import ALLOW_CODE
 from splitbrain.harness.core.util.formatting import escape_lines
@@ -120,18 +120,22 @@ def check(
     allow_unknown: bool = False,
     allow_code: bool = False,
     max_outage: str | float = "",
+    max_latency: str | float = "",
+    max_loss: str | float = "",
 ) -> Judged:
     """Check a stored run, a history file, or a sequence of `splitbrain.Op`s or dicts with their fields, and return the verdict.
 
     `as_` is the model, such as "register" or FILE.py:Class; by default it is inferred from the operations. `options` go to its checker.
     `allow_code` permits executing the code that another user's run names. `max_outage` is the longest outage that a run may have, in
-    seconds or as in "500ms". Raise UsageError if the history cannot be checked.
+    seconds or as in "500ms". Likewise, `max_latency` limits the slowest 1 % of requests, and `max_loss` is how many seconds of writes a
+    fault may lose. Raise UsageError if the history cannot be checked.
     """
     from splitbrain.harness.check.case import CheckRequest
     from splitbrain.harness.check.checking import check_path
 
-    request = CheckRequest(as_, format, consistency, options=dict(options or {}), allow_code=allow_code, max_outage=str(max_outage))
-    parse_max_outage(request.max_outage)
+    request = CheckRequest(as_, format, consistency, options=dict(options or {}), allow_code=allow_code)
+    request = request._replace(max_outage=str(max_outage), max_latency=str(max_latency), max_loss=str(max_loss))
+    check_limits(request.limits)
     if isinstance(history, str | os.PathLike):
         results = check_path(Path(history), request)
     else:

@@ -133,7 +133,9 @@ class EpisodePlayer:
         seed = Random(f"{self._context.seed} episode {len(self._played)}").getrandbits(32)
         lines = slot.episode.parse_lines(self._context._replace(failover_s=failover_s, seed=seed))
         slot.nodes_by_line.clear()
-        stage.emit(EPISODE_EVENT, {"name": slot.episode.name, "T": failover_s, **self._measure_progress(position)})
+        stage.emit(
+            EPISODE_EVENT, {"name": slot.episode.name, "says": slot.episode.says, "T": failover_s, **self._measure_progress(position)}
+        )
         is_over = asyncio.Event()
         generator = schedule_generator(lines, self._instant, stage.now(), stage.end_ns, slot.first_line, slot.episode.name)
         stage.notify(EPISODE_FACT, Cue(generator, is_over.set))

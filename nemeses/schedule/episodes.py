@@ -42,6 +42,7 @@ class Episode(NamedTuple):
     tables: Sequence[Mapping[str, Any]]
     group: str = ""
     due_s: float = math.inf
+    says: str = ""
 
     def parse_lines(self, context: ScheduleContext) -> list[Line]:
         """Return its lines. They are loose: a run may end before their turn, so it is not held to each of their faults."""
@@ -101,7 +102,7 @@ def _read_episode(table: Mapping[str, Any], location: str, folder: Path, context
     data = load_schedule(path)
     if nested := [key for key in ("episode", "mix", "record") if key in data]:
         raise UsageError(f"{location}: {path} has `{nested[0]}`, but an episode has only lines", way_out="run that file with --schedule")
-    episode = Episode(path.stem, path, data["line"], str(table.get("group", "")))
+    episode = Episode(path.stem, path, data["line"], str(table.get("group", "")), says=str(data.get("says", "")))
     if "due" in table:
         episode = episode._replace(due_s=parse_seconds(table["due"], context.failover_s, f"{location}: due"))
     for number, (raw, line) in enumerate(zip(episode.tables, episode.parse_lines(context), strict=True), 1):

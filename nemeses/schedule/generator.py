@@ -130,8 +130,8 @@ class ScheduleGenerator(Generator):
         }
         if self.part.episode:
             value["episode"] = self.part.episode
-        if line.max_outage is not None:
-            value["max_outage_s"] = line.max_outage
+        for name, limit_s in line.limits:
+            value[f"{name}_s"] = limit_s
         return Op(-1, time, self._get_thread(line_index), INVOKE, line.fault, value), self._with_state(
             line_index, state._replace(mode=INJECTING, seen=-1)
         )

@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.aliases import Aliases
-from splitbrain.harness.core.durations import is_time, parse_seconds
+from splitbrain.harness.core.durations import LIMITS, is_time, parse_seconds
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.fault import Fault
@@ -52,7 +52,7 @@ COMMON_KEYS = (
     "fallback",
     "target",
     "for",
-    "max_outage",
+    *LIMITS,
 )
 NO_FALLBACK = "none"  # as a fallback: the line is left out
 MAX_REPEATS = 10_000
@@ -73,7 +73,7 @@ class Line(msgspec.Struct, frozen=True):
     times    the maximum number of repetitions; 0 means no limit
     seed     determines, together with the repetition, the samples of its random values
     loose    true if a mix or a search generated it, so that the user did not ask for this particular line
-    max_outage  the longest outage that its fault may cause; None means that --max-outage applies
+    limits   what its fault may cost, as pairs such as ("max_outage", 10.0); each replaces the option of that name
     is_left_out  it never begins, because this run cannot or may not inject its fault
     """
 
@@ -90,7 +90,7 @@ class Line(msgspec.Struct, frozen=True):
     times: int = 0
     seed: str = ""
     loose: bool = False
-    max_outage: float | None = None
+    limits: tuple[tuple[str, float], ...] = ()
     linger: RandomTime = 0.0
     is_left_out: bool = False
     after_evidence: str = ""
@@ -187,7 +187,8 @@ def _find_fault_name(requested: str, location: str, context: ScheduleContext) ->
 def _parse_line(
     raw: Mapping[str, Any], location: str, line_index: int, line_indexes: Mapping[str, int], line_count: int, context: ScheduleContext
 ) -> Line:
-    raw = {"max_outage" if key == "max-outage" else key: value for key, value in raw.items()}  # as the option is spelled
+    spellings = {name.replace("_", "-"): name for name in LIMITS}  # as the options are spelled
+    raw = {spellings.get(key, key): value for key, value in raw.items()}
     name = _find_fault_name(str(raw.get("fault", "")), location, context)
     fault = context.faults[name]
     options = get_options(fault)
@@ -243,7 +244,7 @@ def _parse_line(
         until=tuple(parse(text, "until") for text in until),
         times=times,
         seed=seed if _has_random_values(raw) else "",
-        max_outage=_parse_max_outage(raw, location, context),
+        limits=_parse_limits(raw, location, context),
         linger=_parse_linger(raw, until, location, context),
         after_evidence=after_evidence,
         linger_evidence=linger_evidence,
@@ -276,8 +277,8 @@ def _parse_linger(raw: Mapping[str, Any], until: Sequence[str], location: str, c
     return parse_random_time(raw.get("linger", 0), context.failover_s, f"{location}: linger")
 
 
-def _parse_max_outage(raw: Mapping[str, Any], location: str, context: ScheduleContext) -> float | None:
-    return parse_seconds(raw["max_outage"], context.failover_s, f"{location}: max_outage") if "max_outage" in raw else None
+def _parse_limits(raw: Mapping[str, Any], location: str, context: ScheduleContext) -> tuple[tuple[str, float], ...]:
+    return tuple((name, parse_seconds(raw[name], context.failover_s, f"{location}: {name}")) for name in LIMITS if name in raw)
 
 
 def _parse_point(

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 from splitbrain.harness.clusters.backends.client_names import involves_clients
-from splitbrain.harness.core.durations import format_time, parse_seconds
+from splitbrain.harness.core.durations import LIMITS, format_time, parse_seconds
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
 from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.fault import Fault
@@ -75,8 +75,9 @@ def _injection_to_line(invoke: Op, completion: Op, start_ns: int, fault: Fault) 
         "fault": invoke.f,
         "target": completion.value.get("nodes") or completion.value.get("target") or "",
     }
-    if isinstance(invoke.value, dict) and "max_outage_s" in invoke.value:
-        line["max_outage"] = format_time(invoke.value["max_outage_s"])
+    for name in LIMITS:
+        if isinstance(invoke.value, dict) and f"{name}_s" in invoke.value:
+            line[name] = format_time(invoke.value[f"{name}_s"])
     # With --via, the fault `clients` cuts links between proxies and servers. Those follow from its target too.
     cuts_proxies = fault.effect == "clients" and not involves_clients(completion.value.get("pairs") or ())
     # Replace a shape by the exact pairs that it blocked. A delay or reset of the clients' links, in a run by URL, follows from its target.

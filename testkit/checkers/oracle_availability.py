@@ -29,16 +29,27 @@ def list_outages(history, events, f):
         answers = [call for call in every_call if is_negative(call) and start < call.completion.time <= end]
         answers.sort(key=lambda call: call.completion.index)
         edges = [start, *(call.completion.time for call in answers), end]
-        for last_answer, since, until in zip([before, *answers], edges, edges[1:]):
+        for last_answer, next_answer, since, until in zip([before, *answers], [*answers, after], edges, edges[1:]):
             if until - since < shortest:
                 continue
             around = [call for call in every_call if call.completion.time > since and call.invoke.time <= until]
+            answering = {call.invoke.node for call in (last_answer, next_answer) if call}
+            has_failure = any(call.invoke.node in answering and call.outcome != "ok" and not is_negative(call) for call in around)
+            if not has_failure and has_slow_neighbours(successes, since, until):
+                continue
             signs = list_signs_of_failure(history, last_answer, around, until - shortest) if last_answer else [since]
             first = max(since, min(signs, default=until))
             moments = [moment for moment in range(first, until, TICK) if is_observed(moment, around, events)]
             if len(moments) * TICK >= shortest:
                 outages.append(moments)
     return outages
+
+
+def has_slow_neighbours(successes, since, until):
+    length = until - since
+    earlier = [done.time - invoke.time for invoke, done in successes if since - 2 * length < done.time <= since]
+    later = [done.time - invoke.time for invoke, done in successes if until <= invoke.time and done.time <= until + 2 * length]
+    return any(length < 3 * statistics.median(latencies) for latencies in (earlier, later) if latencies)
 
 
 def is_negative(call):

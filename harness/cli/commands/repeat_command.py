@@ -36,7 +36,8 @@ BuildPlan = Callable[[Mapping[str, Any], set[str], ExitStack], tuple[Plan, bool]
 REFUSED_OPTIONS = ("keep", "junit", "trial", "isolation_table")
 # The fields of a plan that decide how likely a run is to show an anomaly. A seed does not: it only picks among equally good runs.
 TEST_FIELDS = ["workload", "nemesis", "interval", "time_limit", "nodes", "cluster", "rate", "concurrency", "op_timeout", "healthy"]
-TEST_FIELDS += ["final_wait", "consistency", "stop_on_anomaly", "max_connections", "max_traffic", "max_outage", "via"]
+TEST_FIELDS += ["final_wait", "consistency", "stop_on_anomaly", "max_connections", "max_traffic", "via"]
+TEST_FIELDS += ["max_outage", "max_latency", "max_loss"]
 WORDS = {True: "VALID", False: "INVALID", "unknown": "UNKNOWN"}
 WIDTH = 100
 

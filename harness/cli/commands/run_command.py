@@ -28,7 +28,7 @@ from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.cli.system_files import apply_file_defaults, check_origin, is_plan_file, is_system_file, print_expectations
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.compose_option import split_compose_files
-from splitbrain.harness.core.durations import parse_max_outage
+from splitbrain.harness.core.durations import check_limits
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, UsageError
 from splitbrain.harness.core.registry import check_consistency, find
 from splitbrain.harness.core.util.formatting import format_count
@@ -375,7 +375,7 @@ def validate_plan(plan: Plan) -> None:
     # These calls only validate: each raises UsageError for a bad value.
     plan.threads(plan.nodes)
     check_consistency(plan.consistency)
-    parse_max_outage(plan.max_outage)
+    check_limits(plan.limits)
     if plan.schedule:
         find("schedules", "named")(plan.schedule)
     if plan.attach and plan.cluster == "local":

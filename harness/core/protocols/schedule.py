@@ -11,7 +11,7 @@ from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 
 SERVED, RECOVERED = "served", "recovered"  # the facts that may end a line's `after` or `linger` early
-EPISODE_EVENT = "episode"  # an episode begins: {"name", "T"}; in a single round also "number", "total" and the estimate "left_s"
+EPISODE_EVENT = "episode"  # an episode begins: {"name", "says", "T"}; in a single round also "number", "total" and the estimate "left_s"
 EPISODES_EVENT = "episodes"  # after the last one; it has these fields, of which the last two are optional:
 EPISODE_FACTS = ("played", "unplayed", "left_out", "needed_s", "suspicion", "measured_failover_s")
 

@@ -190,7 +190,7 @@ class SearchLoop:
         """
         if (failover_s := self.chooser.measured_failover_s) is None:
             return plan
-        if plan.max_outage.strip().endswith("T"):  # another T would change the user's limit, and with it the verdict
+        if any("T" in limit for limit in plan.limits.values()):  # another T would change the user's limit, and with it the verdict
             return plan
         return msgspec.structs.replace(plan, target_options={**plan.target_options, "T": failover_s})
 

@@ -1,0 +1,165 @@
+"""Applies --max-loss: a fault may lose this many seconds of acknowledged writes, as the failover of an asynchronous cluster does.
+
+The limit excuses only the loss itself. So the lost writes are erased from the history, as if they had never happened, and the checker runs
+again. Whatever it still finds, such as a doubled write or a stale read of a write that survived, keeps the verdict invalid.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from itertools import pairwise
+from math import inf
+from typing import Protocol, runtime_checkable
+
+import msgspec
+from msgspec.structs import replace
+
+from splitbrain.harness.check.budget import Job, run_jobs
+from splitbrain.harness.check.case import AVAILABILITY, Case, CheckRequest
+from splitbrain.harness.check.fault_costs import add_losses
+from splitbrain.harness.check.protocol import CheckContext, Checker
+from splitbrain.harness.core.durations import parse_limit
+from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, FaultCost
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.verdict import Reason, Verdict
+from splitbrain.harness.history.history import History
+
+UNDECIDED = "loss-undecided"
+WORKLOAD_HINT = "use --workload set, write-once or list-append"
+MAX_PAUSE_S = 1.0  # lost writes that are this close to a fault, or to each other, have no survivors in between
+
+
+@runtime_checkable
+class CountsLosses(Protocol):
+    """A checker that finds every lost write, and dates it in `AtEnd.lost`."""
+
+    def erase_lost_writes(self, history: History, context: CheckContext, may_vanish: Callable[[Op], bool]) -> list[Op]:
+        """Return the ops to replace, so that the writes that are on no node at the end never happened.
+
+        A write of unknown outcome that reads showed for a while is erased only if `may_vanish` is true of its invocation.
+        """
+        ...
+
+
+def accept_losses(case: Case, request: CheckRequest, checkers: Mapping[str, Checker], verdicts: dict[str, Verdict]) -> dict[str, Verdict]:
+    """Return the verdicts after the limits on lost writes, if there are any. `checkers` are those that decide, the workload's first."""
+    if not checkers or not _has_limit(case):
+        return verdicts
+    name = next((name for name, checker in checkers.items() if isinstance(checker, CountsLosses)), next(iter(checkers)))
+    checker, verdict = checkers[name], verdicts[name]
+    if verdict.valid == "unknown":
+        return verdicts
+    if not isinstance(checker, CountsLosses):
+        return verdicts | {name: _report_uncounted(verdict, "this workload cannot count lost writes", WORKLOAD_HINT)}
+    if case.context.unfinished:  # an accepted loss may be the cause of any finding
+        found = f"it may explain what was found ({', '.join(verdict.broken or verdict.counts)})" if verdict.valid is False else ""
+        return verdicts | {name: Verdict.unknown(UNDECIDED, "a loss cannot be measured without final reads", found, facts=verdict.facts)}
+    if not verdict.at_end:
+        return verdicts | {name: _report_uncounted(verdict, "no acknowledged write was read at the end", "")}
+    if verdict.valid is True:
+        return verdicts
+    facts = verdicts[AVAILABILITY].facts if AVAILABILITY in verdicts else {}
+    rows = msgspec.convert(facts.get("costs", []), list[FaultCost])
+    return verdicts | run_jobs([Job(name, partial(_judge, case, checker, verdict, rows), False)], *request.budget)
+
+
+def _has_limit(case: Case) -> bool:
+    if case.context.max_loss:
+        return True
+    return case.context.is_run and any(isinstance(op.value, dict) and "max_loss_s" in op.value for op in case.history.of_nemesis())
+
+
+def _report_uncounted(verdict: Verdict, why: str, hint: str) -> Verdict:
+    if verdict.valid is False:
+        return _reject(verdict, f"no loss is accepted, since {why}", hint)
+    return Verdict.unknown(UNDECIDED, f"the accepted loss was not tested, since {why}", hint=hint, facts=verdict.facts)
+
+
+def _reject(verdict: Verdict, why: str, detail: str = "") -> Verdict:
+    verdict.set_reasons(*verdict.list_reasons(), Reason(LOSS_NOT_ACCEPTED, why, detail))
+    return verdict
+
+
+def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]) -> Verdict:
+    """Return what becomes of an invalid verdict."""
+    losses = [loss for counts in verdict.at_end for loss in counts.lost]
+    if sum(loss.count for loss in losses) != sum(counts.on_no_node for counts in verdict.at_end):
+        return _reject(verdict, "the loss is not accepted, since it could not be dated")
+    if not case.context.is_run:  # a file does not say which fault lost what, so all losses count as one
+        rows = [FaultCost("", [], 0.0, None, max_loss_s=parse_limit("max_loss", case.context.max_loss))]
+    if not rows:
+        return _reject(verdict, "only a fault may lose writes") if losses else verdict
+    add_losses(rows, losses)
+    losing = [row for row in rows if row.lost]
+    if objection := next(filter(None, map(_explain_excess, losing)), ""):
+        return _reject(verdict, objection)
+    rest = _check_without_losses(case, checker, rows)
+    if rest.valid is False and not losing:
+        return verdict
+    if rest.valid is False:
+        types = rest.broken or list(rest.counts)
+        example = next((anomaly.message for anomaly in rest.anomalies if anomaly.type in types), "")
+        return _reject(verdict, f"that loss is accepted, but it does not explain {_count_types(rest, types)}", example)
+    statement = _state_loss(losing)
+    if rest.valid is True and _may_be_one_loss(losing):
+        headline = "writes were lost from one fault into the next, and exceed the accepted loss if one of them lost all"
+        return Verdict.unknown(UNDECIDED, headline, hint="leave more time between the faults", facts=verdict.facts, at_end=verdict.at_end)
+    accepted = replace(verdict, valid=rest.valid, broken=[], anomalies=[replace(each, allowed=True) for each in verdict.anomalies])
+    accepted.set_reasons(*rest.list_reasons(), Reason(LOSS_ACCEPTED, statement))
+    accepted.facts = verdict.facts | {LOSS_ACCEPTED: statement}
+    return accepted
+
+
+def _count_types(verdict: Verdict, types: Sequence[str]) -> str:
+    return ", ".join(f"{type_} ×{verdict.counts.get(type_, 1):,}" for type_ in types)
+
+
+def _explain_excess(row: FaultCost) -> str:
+    """Return why a row's loss is not accepted, or ""."""
+    if row.max_loss_s is None:
+        return f"no loss is accepted when {row.occasion}"
+    if row.lost_too_much:
+        return f"{row.loss_s:.1f} s of writes is over the accepted loss of {row.max_loss_s:g} s"
+    return ""
+
+
+def _may_be_one_loss(rows: Sequence[FaultCost]) -> bool:
+    """Return whether the losses of several rows adjoin, and are too long together. How they are divided is then only a guess."""
+    stretches = sorted((row.lost_from_s or 0.0, row.lost_over_s or 0.0, row.max_loss_s or 0.0) for row in rows)
+    since_s = inf
+    for (from_s, over_s, limit_s), (next_from_s, next_over_s, next_limit_s) in pairwise(stretches):
+        adjoins = next_from_s <= from_s + over_s + MAX_PAUSE_S
+        since_s = min(since_s, from_s) if adjoins else inf
+        if next_from_s + next_over_s - since_s > max(limit_s, next_limit_s):
+            return True
+    return False
+
+
+def _check_without_losses(case: Case, checker: Checker, rows: Sequence[FaultCost]) -> Verdict:
+    assert isinstance(checker, CountsLosses)
+    periods = [_find_losable_period(row, row.max_loss_s) for row in rows if row.max_loss_s]
+
+    def may_vanish(invocation: Op) -> bool:
+        return any(from_s <= invocation.time / 1e9 <= to_s for from_s, to_s in periods)
+
+    erased = History(list(case.history.ops), case.history.header)
+    erased.replace_ops(checker.erase_lost_writes(erased, case.context, may_vanish))
+    return checker.check(erased, case.context)
+
+
+def _find_losable_period(row: FaultCost, limit_s: float) -> tuple[float, float]:
+    """Return between which times a row's faults may lose writes that were never acknowledged."""
+    return row.from_s - limit_s, inf if row.to_s is None else row.to_s + limit_s
+
+
+def _state_loss(rows: Sequence[FaultCost]) -> str:
+    if not rows:
+        return "accepted loss: writes that were read, but never acknowledged"
+    worst = max(rows, key=lambda row: row.loss_s or 0.0)
+    writes = format_count(sum(row.lost or 0 for row in rows), "acknowledged write")
+    length = f"{worst.loss_s:.1f} s (limit {worst.max_loss_s:g} s)"
+    if len(rows) > 1:
+        return f"accepted loss: {writes} under {len(rows)} faults, each time within {length}"
+    return f"accepted loss: {writes} in {length}" + (f" when {worst.occasion}" if worst.occasion else "")

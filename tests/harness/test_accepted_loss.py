@@ -1,0 +1,127 @@
+"""--max-loss accepts a fault's loss of recent writes, says so, and excuses nothing else."""
+
+import pytest
+
+import splitbrain as sb
+from splitbrain.harness.report.summary import describe_headline
+from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.store.plan import Plan
+from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun, isolate
+
+
+def simulate(*lost, **line):
+    """n1 is isolated from 5 to 12 s, and all nodes are down from 20 to 22 s."""
+    run = SimulatedRun().inject("partition", 5, 12, **isolate("n1"), **line).inject("kill", 20, 22, nodes=NODES)
+    return run.add_load(lambda at, *_: LOSE if any(start <= at < end for start, end in lost) else REFUSE if 20 <= at < 22 else None)
+
+
+def check(run, folder, **limits):
+    results = sb.check(run.store(folder / "run"), **limits).results
+    assert not results.incomplete
+    return results
+
+
+def list_added(run, until_s):
+    return [op.value for op in run.ops if (op.f, op.type) == ("add", "ok") and op.time <= until_s * 1e9]
+
+
+@pytest.mark.parametrize(
+    ("lost", "limit", "valid"),
+    [
+        ([], 0, True),
+        ([(5, 9)], 5, True),
+        ([(5, 9)], 3, False),
+        ([(5, 5.1)], 0, False),
+        ([(5, 9), (17, 20)], 5, True),  # each fault has the whole allowance
+        ([(5, 6), (10, 12)], 5, False),
+        ([(1, 2)], 5, False),  # no fault lost these
+        ([(26, 27)], 5, False),
+    ],
+)
+def test_a_loss_passes_only_within_the_limit(tmp_path, lost, limit, valid):
+    assert check(simulate(*lost), tmp_path, max_loss=limit).valid is valid
+
+
+@pytest.mark.parametrize(("others", "valid"), [({}, True), ({"max_outage": 1}, False), ({"max_latency": 1}, "unknown")])
+def test_every_headline_states_an_accepted_loss(tmp_path, others, valid):
+    results = check(simulate((5, 9)), tmp_path, max_loss=5, **others)
+    assert results.valid == valid and "lost-write" not in results.broken and not results.holds
+    assert f"accepted loss: {results.at_end[0].on_no_node} " in describe_headline(results)[1]
+
+
+@pytest.mark.parametrize(("lost", "valid"), [((5, 9), True), ((19, 20), False)])
+def test_a_line_accepts_only_its_own_loss(tmp_path, lost, valid):
+    assert check(simulate(lost, max_loss_s=5), tmp_path).valid is valid
+
+
+def test_an_old_write_is_not_among_the_last_seconds(tmp_path):
+    run = simulate((1, 2))
+    run.add_call(18, 18.1, 999, "read", None, "n1", result=list_added(run, 18.1))
+    assert check(run, tmp_path, max_loss=5).valid is False
+
+
+@pytest.mark.parametrize(
+    ("spoil", "valid"),
+    [
+        (lambda seen: seen, True),
+        (lambda seen: seen[1:], False),
+        (lambda seen: [*seen, seen[0]], False),
+        (lambda seen: [*seen, seen[-1]], False),
+        (lambda seen: [*seen, -1], False),
+    ],
+    ids=["seen before the loss", "stale", "doubled", "doubled and lost", "phantom"],
+)
+def test_the_loss_excuses_no_other_anomaly(tmp_path, spoil, valid):
+    run = simulate((5, 9))
+    run.add_call(8, 8.1, 999, "read", None, "n1", result=spoil(list_added(run, 8.1)))
+    assert check(run, tmp_path, max_loss=5, consistency="linearizable").valid is valid
+
+
+def test_a_write_that_only_one_node_lacks_is_not_accepted(tmp_path):
+    run = simulate((5, 9))
+    run.add_call(33.3, 33.4, 999, "read", None, "n1", result=run.kept[1:])
+    assert check(run, tmp_path, max_loss=5).valid is False
+
+
+@pytest.mark.parametrize(("limit_s", "valid"), [(8, True), (5, False)])
+def test_a_restore_may_lose_the_writes_since_the_backup(tmp_path, limit_s, valid):
+    run = SimulatedRun().inject("command", 5, 5.2, nodes=["n1"], name="backup")
+    run.inject("command", 12, 14, nodes=["n1"], name="restore", max_loss_s=limit_s)
+    results = check(run.add_load(lambda at, *_: LOSE if 5.1 <= at < 12 else REFUSE if 12 <= at < 14 else None), tmp_path)
+    assert results.valid is valid
+    assert ["restore" in row.fault for row in results.availability if row.lost] == [True]
+
+
+@pytest.mark.parametrize(("kept_of_y", "valid"), [([1, 3], True), ([1, 2, 3], False)])
+def test_a_transaction_may_be_lost_only_whole(tmp_path, kept_of_y, valid):
+    run = SimulatedRun().inject("partition", 5, 12, **isolate("n1"))
+    reads = [["r", "x", None], ["r", "y", None]]
+    for at, element in [(1, 1), (5.2, 2), (15, 3)]:
+        run.add_call(at, at + 0.1, 0, "txn", [["append", "x", element], ["append", "y", element]], "n1")
+    run.add_call(6, 6.1, 0, "txn", reads, "n1", result=[["r", "x", [1, 2]], ["r", "y", [1, 2]]])
+    for process, node in enumerate(NODES):
+        run.add_call(33.1, 33.2, process, "txn", reads, node, result=[["r", "x", [1, 3]], ["r", "y", kept_of_y]])
+    results = sb.check(run.store_as("list-append", tmp_path / "run", max_loss="5s")).results
+    assert results.checkers["list-append"]["valid"] is valid
+
+
+@pytest.mark.parametrize(("limit", "valid"), [(5, True), (3, False)])
+def test_the_limit_applies_to_a_plain_history(tmp_path, limit, valid):
+    run = simulate((5, 9))
+    run.store(tmp_path / "run")
+    assert sb.check(run.ops, as_="set", max_loss=limit).results.valid is valid
+
+
+def test_a_limit_that_the_workload_cannot_measure_is_not_passed():
+    run = SimulatedRun()
+    run.add_call(1, 2, 0, "write", 1)
+    run.add_call(3, 4, 0, "read", None, result=1)
+    assert sb.check(run.finish()[0].ops, as_="register", max_loss=1).results.valid == "unknown"
+
+
+def test_a_run_chooses_a_workload_that_counts_losses_and_refuses_others(tmp_path):
+    schedule = tmp_path / "drill.toml"
+    schedule.write_text('[[line]]\nat = 1\nfault = "kill"\nfor = 1\nmax-loss = "2s"\n')
+    assert set_up(Plan("quorum_store", schedule=str(schedule))).workload.name == "set"
+    with pytest.raises(sb.UsageError, match="cannot count"):
+        set_up(Plan("quorum_store", workload="register", max_loss="2s")).make_workload(NODES, "run")
