@@ -80,12 +80,12 @@ def choose_cases(
                 chosen.setdefault(case.id, Choice(why, False))
 
     slow = [case for case in cases if case.part is not None and not case.smoke and not case.on_lab]
+    enqueue(CHEAP, _shuffle_files([case for case in slow if _is_cheap_and_due(case, round_number)], round_number))
     in_part = [case for case in slow if case.part == part]
     for cluster in (True, False):
         turns = divide_into_turns([case for case in in_part if case.cluster is cluster])
         enqueue(ROTATION, _shuffle_files(turns[cycle % len(turns)], round_number))
     enqueue(EXECUTES, [by_id[name] for name in _cover(files, by_id, chosen)])
-    enqueue(CHEAP, _shuffle_files([case for case in slow if _is_cheap_and_due(case, round_number)], round_number))
     enqueue(LATER_TURN, _shuffle_files(in_part, round_number))
     enqueue(EXECUTES, sorted((by_id[name] for name in files), key=lambda case: case.seconds))
     enqueue(RELATED, _shuffle_files([case for case in slow if case.file in related], round_number))

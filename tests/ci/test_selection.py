@@ -44,6 +44,12 @@ def test_each_cheap_test_is_queued_once_in_three_rounds():
     assert sorted(case for number in (4, 5, 6) for case in list_queued(cases, number, selection.CHEAP)) == sorted(cases)
 
 
+def test_cheap_tests_come_before_the_other_optional_ones():
+    cases = [case._replace(seconds=2.0 if number % 2 else 30.0, smoke=False) for number, case in enumerate(CASES)]
+    reasons = [choice.why for choice in choose_cases(cases, 0, {}, ()).values()]
+    assert 0 < reasons.count(selection.CHEAP) == reasons.index(selection.ROTATION)
+
+
 def test_each_changed_folder_gets_a_test_and_other_changes_come_after_the_turn():
     ids = [case.id for case in CASES]
     executing = {"a/x.py": ids[1:3], "a/y.py": [ids[3], "gone"], "b/z.py": [ids[4]]}
