@@ -16,6 +16,7 @@ from splitbrain.harness.core.durations import parse_seconds
 from splitbrain.harness.core.errors import UsageError
 
 RANGE_SEPARATOR = ".."
+CAP_SEPARATOR = ", at most "
 NUMBER_CHARS = "+-.0123456789"
 
 
@@ -47,6 +48,9 @@ def parse_time_or_range(value: Any, failover_s: float, location: str, signed: bo
     """Parse a time or a range of times into seconds. Raise a UsageError that names `location` if it is invalid."""
     if isinstance(value, ValueRange):
         return value
+    if isinstance(value, str) and CAP_SEPARATOR in value:
+        uncapped, _, cap = value.partition(CAP_SEPARATOR)
+        return _cap_time(parse_time_or_range(uncapped, failover_s, location, signed), parse_seconds(cap, failover_s, location))
     if not (isinstance(value, str) and RANGE_SEPARATOR in value):
         return parse_seconds(value, failover_s, location, signed)
     bounds = _split_range(value, location)
@@ -94,6 +98,12 @@ def list_extremes(value: Any) -> list[Any]:
 def upper_bound(value: Any) -> Any:
     """Return the highest value that may be sampled."""
     return max(list_extremes(value))
+
+
+def _cap_time(time: float | ValueRange, cap_s: float) -> float | ValueRange:
+    if isinstance(time, ValueRange):
+        return ValueRange(min(time.low, cap_s), min(time.high, cap_s))
+    return min(time, cap_s)
 
 
 def _split_range(value: str, location: str) -> tuple[str, str]:

@@ -23,6 +23,8 @@ MIN_EPISODES = 8  # in a schedule; the run repeats them if there is time
 REPEAT_WEIGHT = 0.3  # the factor for each time that an episode is in the schedule already
 MEMBERSHIP_EPISODE = "replace-members"
 NO_BACKGROUND = "no other faults"
+# A slow failover comes from a long lease, not from patient requests. With delays in proportion, every request would time out.
+MAX_FAILOVER_FOR_DELAYS_S = 2.5
 # Pairs are ranges of failover times. Lines without `every` last for the whole run.
 BACKGROUNDS: Mapping[str, Mapping[str, Any]] = {
     "slow links": {"fault": "delay", "target": "all", "delay": (0.04, 0.12), "jitter": (0.01, 0.04)},
@@ -96,6 +98,8 @@ def scale_ranges(line: Mapping[str, Any], failover_s: float) -> dict[str, Any]:
 
 
 def _make_background_line(background: str, failover_s: float) -> dict[str, Any]:
+    if BACKGROUNDS[background]["fault"] == "delay":
+        failover_s = min(failover_s, MAX_FAILOVER_FOR_DELAYS_S)
     line = scale_ranges(BACKGROUNDS[background], failover_s)
     start = {"from": format_ms(failover_s)} if "every" in line else {"at": 0}
     return {**line, **start, "fallback": ["kill", "none"] if line["fault"] == "power" else "none"}
