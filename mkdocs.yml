@@ -173,6 +173,7 @@ nav:
       - reference/availability.md
       - reference/fixes.md
       - reference/system-files.md
+      - reference/applications.md
       - reference/copy-isolation.md
       - reference/copy-disks.md
       - reference/connection-urls.md

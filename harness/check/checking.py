@@ -219,6 +219,7 @@ def _fit_history(checker: Checker, case: Case) -> Verdict | None:
 
 def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     """Add what the run tested, and what happened when its anomalies arose."""
+    from splitbrain.harness.check.behind import explain_application
     from splitbrain.harness.check.fixes import select_fixes
     from splitbrain.harness.check.known_findings import match_known_finding, summarize_settings
     from splitbrain.harness.check.unreached import list_unreached
@@ -265,6 +266,8 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
         add_run_facts(results, context.events, folder)  # reads `example`, and extends `tested`
         add_inside_gaps(results)
     _describe_outages(case, results)
+    with _note_if_fails("the comparison with the database", results.incomplete):
+        explain_application(case.history, context.events, results)
     with _note_if_fails("the search for a fix", results.incomplete):
         results.fixes = select_fixes(case, results)
     if results.valid is False:

@@ -315,14 +315,15 @@ def describe_system(results: Results) -> str:
     tested = results.tested
     if not tested:
         return ""
-    system = " ".join([tested["target"], *sorted(set(results.versions.values()))[:2]])
+    name = f"{tested['target']} on {tested['database']}" if "database" in tested else tested["target"]
+    system = " ".join([name, *sorted(set(results.versions.values()))[:2]])
     nodes = format_count(tested["nodes"], "node")
     if changed := tested.get("changed"):
         nodes += f" ({', '.join(f'{count} {change}' for change, count in changed.items())})"
     if tested.get("via"):
         servers = f", {tested['serving']} of them serving" if "serving" in tested else ""
         nodes += f"{servers}, via {tested['via']}"
-    elif "serving" in tested:
+    elif "serving" in tested and "database" not in tested:
         nodes += f", {tested['serving']} of them with clients"
     text = f"{system} with {_describe_options(tested)}; workload {tested['workload']}, {nodes}{hint_at_options(results)}"
     if "variants" in tested:

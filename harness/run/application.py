@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.core.behind import BEHIND_EVENT
+from splitbrain.harness.core.durations import parse_max_outage
 from splitbrain.harness.core.node_roles import list_serving_nodes, make_application_cluster, make_target_site
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.fault import Running
@@ -33,7 +34,10 @@ class Application:
         self.running = Running(target, make_application_cluster(database.cluster, target), self._make_access)
         self._probe: DatabaseProbe | None = None
         limit_s = float(target.opt["ready_timeout"])
-        self.recovery = ApplicationRecovery(events.now, self._get_serving_since, setup.workload.read_only, self._op_timeout_s, limit_s)
+        max_outage_s = parse_max_outage(setup.plan.max_outage, setup.failover_s)
+        self.recovery = ApplicationRecovery(
+            events.now, self._get_serving_since, setup.workload.read_only, self._op_timeout_s, limit_s, max_outage_s
+        )
 
     def _make_access(self, name: str) -> Access:
         target, cluster, _ = self.running

@@ -6,6 +6,7 @@ A readiness check would not do: a pool may have only some broken connections, or
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
@@ -16,6 +17,7 @@ from splitbrain.harness.core.service import is_answer, is_read_only_txn
 from splitbrain.harness.run.interpreter import SECOND
 
 QUIET_S = 2.0  # a node has recovered if no request has failed for this much longer than one can hang
+MIN_WAIT_S = 10.0  # a shorter one would take a slow recovery for none
 POLL_S, ANNOUNCE_AFTER_S = 0.1, 8.0
 RECENT_REQUESTS, MIN_FAILURES = 50, 5
 
@@ -34,7 +36,8 @@ class _NodeLoad:
 class ApplicationRecovery:
     """Gives each node `limit_s` to recover, from when the last fault was lifted and the database served again.
 
-    `get_serving_since` returns that time for the database, or None while it is down.
+    `get_serving_since` returns that time for the database, or None while it is down. With `max_outage_s`, an application that
+    accepts no write gets only that long, since a longer wait could not make the run valid.
     """
 
     def __init__(
@@ -44,10 +47,12 @@ class ApplicationRecovery:
         read_only: Collection[str],
         op_timeout_s: float,
         limit_s: float,
+        max_outage_s: float | None,
     ) -> None:
         self._now, self._get_serving_since, self._read_only = now, get_serving_since, read_only
         self._quiet_ns = (op_timeout_s + QUIET_S) * SECOND
         self.limit_s = max(limit_s, 2 * self._quiet_ns / SECOND)
+        self._max_outage_s = math.inf if max_outage_s is None else max(max_outage_s, MIN_WAIT_S)
         self._nodes: dict[str, _NodeLoad] = defaultdict(_NodeLoad)
         self._faulted_at = 0
 
@@ -60,6 +65,8 @@ class ApplicationRecovery:
         if not op.is_client:
             if op.f not in ("heal", "log"):
                 self.note_fault()
+            if isinstance(op.value, dict):  # a line of the schedule may allow more
+                self._max_outage_s = max(self._max_outage_s, op.value.get("max_outage_s", 0.0))
             return
         if op.type == INVOKE or op.node is None:
             return
@@ -91,18 +98,22 @@ class ApplicationRecovery:
         serving_since = self._get_serving_since()
         return 0.0 if serving_since is None else (self._now() - max(serving_since, self._faulted_at)) / SECOND
 
+    def _choose_limit_s(self) -> float:
+        outage_s = (self._now() - max(load.wrote_at for load in self._nodes.values())) / SECOND
+        return min(self.limit_s, self._max_outage_s) if outage_s > self._max_outage_s else self.limit_s
+
     async def wait(self, say: Callable[[str], None], stop: asyncio.Event) -> list[dict[str, Any]]:
         """Wait for all nodes, and return the fields of an event `not-recovered` for each that has had its time in vain."""
         began, is_announced = self._now(), False
         while (failing := self.list_failing()) and not stop.is_set():
             waited_s = self._measure_wait_s()
             broken = [node for node in failing if self._is_failing_now(self._nodes[node])]
-            if broken and waited_s >= self.limit_s:
+            if broken and waited_s >= self._choose_limit_s():
                 return [{"node": node, "waited_s": round(waited_s, 1), "says": _describe_errors(self._nodes[node])} for node in broken]
             if self._now() - began >= 2 * self.limit_s * SECOND:  # the database is down too, or errors are rare: the checkers decide
                 break
             if waited_s >= ANNOUNCE_AFTER_S and not is_announced:
-                say(f"requests to {', '.join(failing)} still fail; waiting up to {self.limit_s:.0f} s (-o ready_timeout)")
+                say(f"requests to {', '.join(failing)} still fail; waiting up to {self._choose_limit_s():.0f} s")
                 is_announced = True
             await asyncio.sleep(POLL_S)
         return []

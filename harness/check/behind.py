@@ -1,0 +1,104 @@
+"""Words the verdict on an application so that it says which was down: the application, or the database behind it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from splitbrain.harness.core.behind import find_behind_event
+from splitbrain.harness.core.fault_costs import FaultCost
+from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.history.history import History
+from splitbrain.harness.store.results import Results
+
+NOT_RECOVERED, TOO_LONG = "not-recovered", "outage-too-long"
+POOL_HINT = "make it replace connections that are broken or lead to a former primary, and give its queries a timeout"
+DATABASE_HINT = "the database accepted no writes either, so look for the cause in its logs"
+Events = Sequence[Mapping[str, Any]]
+
+
+def explain_application(history: History, events: Events, results: Results) -> None:
+    """Rewrite the reasons about recovery and outages. The table of fault costs must be complete. The verdict stays the same."""
+    behind = find_behind_event(events)
+    if not behind:
+        return
+    results.tested["database"] = behind["database"]
+    results.tested.get("options", {}).pop("database", None)
+    reasons = [_add_database(reason, results.availability) for reason in results.list_reasons()]
+    unrecovered = [event for event in events if event["event"] == NOT_RECOVERED and event["node"] in behind["nodes"]]
+    if unrecovered and NOT_RECOVERED in results.broken:
+        reasons.insert(0, _explain_no_recovery(behind, unrecovered, results.availability))
+        reasons += _list_database_nodes(behind, results)
+    if unrecovered and (unknown := _describe_unread(history, events, behind)):
+        results.warnings.append(unknown)
+    results.set_reasons(*reasons)
+
+
+def _explain_no_recovery(behind: Mapping[str, Any], unrecovered: Events, rows: Sequence[FaultCost]) -> Reason:
+    subject = behind["application"]
+    if len(unrecovered) < len(behind["nodes"]):
+        subject = ", ".join(event["node"] for event in unrecovered)
+    row = _find_breaking_fault(rows)
+    headline = f"{subject} did not recover after {row.occasion}{_describe_database(row)}" if row else f"{subject} did not recover"
+    detail = f"after a wait of {unrecovered[0]['waited_s']:.0f} s without faults, {unrecovered[0]['says']}"
+    limits = "--max-outage and -o ready_timeout" if any(each.max_outage_s for each in rows) else "-o ready_timeout"
+    return Reason(NOT_RECOVERED, headline, detail, f"{POOL_HINT}; if it only needs more time, raise {limits}")
+
+
+def _list_database_nodes(behind: Mapping[str, Any], results: Results) -> list[Reason]:
+    """Return a reason for each node of the database that stayed down, which the application's headline would otherwise hide."""
+    nodes = [anomaly.witness.get("node") for anomaly in results.anomalies if anomaly.type == NOT_RECOVERED]
+    return [Reason(NOT_RECOVERED, f"{node} did not recover either") for node in nodes if node and node not in behind["nodes"]]
+
+
+def _find_breaking_fault(rows: Sequence[FaultCost]) -> FaultCost | None:
+    """Return the row in which the last outage began. If only some requests fail, that is certain only for a run's single fault."""
+    faults = [row for row in rows if row.ops]
+    for row in faults:
+        if any(outage is not None and not outage.ended for outage in (row.writes, row.reads)):
+            return row
+    return faults[0] if len(faults) == 1 else None
+
+
+def _describe_database(row: FaultCost) -> str:
+    """Return the end of a headline, or "" if the database was not probed."""
+    outage = row.database
+    if outage is None:
+        return ""
+    if not outage.ended:
+        return "; the database stayed down too"
+    if not outage.down_s:
+        return "; the database had no outage"
+    return f"; the database was back after {outage.down_s:.1f} s"
+
+
+def _add_database(reason: Reason, rows: Sequence[FaultCost]) -> Reason:
+    """Add the database's outage to a reason of the availability checker."""
+    if reason.code == TOO_LONG:
+        row = max((row for row in rows if row.too_long), key=_measure_longest_outage, default=None)
+    else:
+        row = _find_breaking_fault(rows) if reason.code == NOT_RECOVERED else None
+    if row is None or row.database is None:
+        return reason
+    hint = reason.hint
+    if not row.database.ended:
+        hint = DATABASE_HINT
+    elif reason.code == NOT_RECOVERED or row.database.down_s <= (row.max_outage_s or 0.0):
+        hint = f"the application took longer than the database: {POOL_HINT}"
+    return msgspec.structs.replace(reason, headline=reason.headline + _describe_database(row), hint=hint)
+
+
+def _measure_longest_outage(row: FaultCost) -> float:
+    return max((outage.down_s for outage in (row.writes, row.reads) if outage is not None), default=0.0)
+
+
+def _describe_unread(history: History, events: Events, behind: Mapping[str, Any]) -> str:
+    """Say what stays unknown if no final read succeeded, or return ""."""
+    final = next((event["time"] for event in events if event["event"] == "phase" and event["phase"] == "final"), None)
+    outline = history.outline
+    if final is None or (outline.of_clients(OK) & (outline.time >= final)).any():
+        return ""
+    return f"{behind['application']} answered no final read, so it is unknown whether acknowledged writes were lost or doubled"
