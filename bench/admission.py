@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import argparse
+import math
 import os
 import statistics
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
 
 from builds import Stopped
 from evidence_blocks import Row
+from untuned import Series, parse_count
 
 SPACING_S = 6.0  # between two starts: the kernel updates the load average every 5 s
 POLL_S = 0.5
@@ -75,3 +79,33 @@ def measure_load() -> Iterator[Row]:
     finally:
         ended.set()
     figures |= {"mean_load": round(statistics.mean(samples), 1), "max_load": round(max(samples), 1)}
+
+
+class AdmittedSeries(Series):
+    """A series whose cases start when the machine has room."""
+
+    def __init__(self, name: str, options: argparse.Namespace) -> None:
+        super().__init__(name, options)
+        self._admission = Admission(options.max_load, options.start_for)
+
+    def stop(self) -> None:
+        """Also release the cases that wait for their turn."""
+        self._admission.stop()
+        super().stop()
+
+    def run_when_admitted(self, title: str, seed: int, measure: Callable[[Path], Row]) -> None:
+        """Run a case that has no row yet, unless the time for starting cases ends first."""
+
+        def wait_and_measure(folder: Path) -> Row:
+            with self._admission.admit(), measure_load() as load:
+                figures = measure(folder)
+            return {**figures, **load}
+
+        with suppress(TimeIsUp):
+            self.run_case(title, seed, wait_and_measure)
+
+
+def add_admission_options(parser: argparse.ArgumentParser) -> None:
+    """Add the options that AdmittedSeries reads."""
+    parser.add_argument("--max-load", type=parse_count, default=4, metavar="N", help="add cases below this load average (default: 4)")
+    parser.add_argument("--start-for", type=parse_count, default=math.inf, metavar="SECONDS", help="start no case after this time")

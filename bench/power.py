@@ -19,17 +19,14 @@ from __future__ import annotations
 
 import argparse
 import json
-import math
 import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from admission import Admission, TimeIsUp, measure_load
+from admission import AdmittedSeries, add_admission_options
 from evidence_blocks import Row
 from power_pages import METHODS, UNSAFE, format_bug_table, format_share_table, format_unsafe_table
 from untuned import (
@@ -44,7 +41,6 @@ from untuned import (
     classify_verdict,
     describe_cost,
     describe_error,
-    parse_count,
     select_names,
 )
 from validation import TOP
@@ -116,34 +112,10 @@ def has_failed_assertion(figures: Row) -> bool:
     return any(ASSERTION_FAILED.encode() in log.read_bytes() for log in Path(figures["run"]).rglob("*.log"))
 
 
-class PowerSeries(Series):
-    """A series whose cases start when the machine has room."""
-
-    def __init__(self, options: argparse.Namespace) -> None:
-        super().__init__("power", options)
-        self._admission = Admission(options.max_load, options.start_for)
-
-    def stop(self) -> None:
-        """Also release the cases that wait for their turn."""
-        self._admission.stop()
-        super().stop()
-
-    def run_when_admitted(self, title: str, seed: int, measure: Callable[[Path], Row]) -> None:
-        """Run a case that has no row yet, unless the time for starting cases ends first."""
-
-        def wait_and_measure(folder: Path) -> Row:
-            with self._admission.admit(), measure_load() as load:
-                figures = measure(folder)
-            return {**figures, **load}
-
-        with suppress(TimeIsUp):
-            self.run_case(title, seed, wait_and_measure)
-
-
 class Benchmark:
     """Tries methods on bugs, with a copy of the servers in the folder `top`."""
 
-    def __init__(self, series: PowerSeries, top: Path) -> None:
+    def __init__(self, series: AdmittedSeries, top: Path) -> None:
         self.series, self.top, self.servers = series, top, describe_servers()
 
     def try_bug(self, method: str, bug: Bug, seed: int) -> None:
@@ -187,15 +159,14 @@ def main() -> int:
     parser = build_parser(__doc__, "power", seeds=1, jobs=JOBS)
     parser.add_argument("--methods", default="default,periodic", metavar="A,B", help="the methods to try (default: %(default)s)")
     parser.add_argument("--set-aside", action="store_true", help="also try the bugs that were set aside")
-    parser.add_argument("--max-load", type=parse_count, default=4, metavar="N", help="add cases below this load average (default: 4)")
-    parser.add_argument("--start-for", type=parse_count, default=math.inf, metavar="SECONDS", help="start no case after this time")
+    add_admission_options(parser)
     options = parser.parse_intermixed_args()
     methods, bugs = select_names(options.methods.split(","), [*METHODS, UNSAFE]), select_bugs(options)
     seeded_methods = [method for method in methods if method != UNSAFE]
     unsafe_cases = [name for name in options.names or UNSAFE_CASES if name in UNSAFE_CASES] if UNSAFE in methods else []
     if not unsafe_cases and not (seeded_methods and bugs):
         parser.error(f"these methods have none of these cases; --methods {UNSAFE} has {', '.join(UNSAFE_CASES)}, and the others the bugs")
-    series = PowerSeries(options)
+    series = AdmittedSeries("power", options)
     with tempfile.TemporaryDirectory(prefix="splitbrain-servers-") as scratch:
         benchmark = Benchmark(series, copy_servers(scratch))
         # Seed by seed, so that an interrupted measurement has covered all bugs equally.

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import math
 import os
 import re
 import shlex
@@ -23,15 +22,14 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from admission import Admission, TimeIsUp, measure_load
+from admission import AdmittedSeries, add_admission_options
 from attached_systems import AttachedSystem
 from evidence_blocks import Row
 from real_cases import ATTACHED_MONGODB, BUGS, CASES, HUNT
-from untuned import RUN_TIMEOUT_S, Series, build_parser, classify_verdict, describe_cost, describe_error, parse_count, select_names
+from untuned import RUN_TIMEOUT_S, Series, build_parser, classify_verdict, describe_cost, describe_error, select_names
 
 from splitbrain.harness.clusters.recipes import cache_root
 from splitbrain.harness.experiments.batch import ChildResult, find_first_violation_s
@@ -43,37 +41,23 @@ WHEELS = cache_root() / "bench" / "wheels"
 SOURCE_PACKAGES = ("pysyncobj==0.3.11", "pysyncobj==0.3.17")  # PyPI has no wheels of them
 
 
-class RealSeries(Series):
-    """A series whose cases start when the machine has room."""
-
-    def __init__(self, options: argparse.Namespace) -> None:
-        super().__init__("real", options)
-        self._admission = Admission(options.max_load, options.start_for)
-
-    def stop(self) -> None:
-        """Also release the cases that wait for their turn."""
-        self._admission.stop()
-        super().stop()
+class RealSeries(AdmittedSeries):
+    """The runs and searches on real systems."""
 
     def list_tasks(self, cases: list[tuple[str, str]]) -> list[Callable[[], None]]:
         """Return a task for each case and seed, seed by seed, so that an interrupted call covers all systems. A search has one seed."""
         runs = ((part, name, seed) for seed in self.seeds for part, name in cases if part != HUNT or seed == self.seeds[0])
-        return [partial(self._run_unless_late, *run) for run in runs]
-
-    def _run_unless_late(self, part: str, name: str, seed: int) -> None:
-        with suppress(TimeIsUp):
-            self.run_case(name, seed, partial(self._measure, part, name, seed))
+        return [partial(self.run_when_admitted, name, seed, partial(self._measure, part, name, seed)) for part, name, seed in runs]
 
     def _measure(self, part: str, name: str, seed: int, folder: Path) -> Row:
         line = CASES[part][name]
-        with self._admission.admit(), measure_load() as load:
-            if part == HUNT:
-                figures = self._search(line, seed, f"{folder.name}-kept")
-            elif name == ATTACHED_MONGODB:
-                figures = self._run_attached(line, seed, folder)
-            else:
-                figures = self._run_default(line, seed, folder)
-        return {"part": part, "name": name, "line": line, **figures, **load}
+        if part == HUNT:
+            figures = self._search(line, seed, f"{folder.name}-kept")
+        elif name == ATTACHED_MONGODB:
+            figures = self._run_attached(line, seed, folder)
+        else:
+            figures = self._run_default(line, seed, folder)
+        return {"part": part, "name": name, "line": line, **figures}
 
     def _run_default(self, line: str, seed: int, folder: Path) -> Row:
         figures = self.measure_run([*shlex.split(line), "--nemesis", "default"], seed, folder)
@@ -141,8 +125,7 @@ def parse_options() -> argparse.Namespace:
     parser.set_defaults(store=cache_root() / "bench" / "real")
     parser.add_argument("--parts", default=BUGS, metavar="A,B", help=f"any of {', '.join(CASES)} (default: {BUGS})")
     parser.add_argument("--prepare", action="store_true", help="only fetch the servers and build the images")
-    parser.add_argument("--max-load", type=parse_count, default=4, metavar="N", help="add cases below this load average (default: 4)")
-    parser.add_argument("--start-for", type=parse_count, default=math.inf, metavar="SECONDS", help="start no case after this time")
+    add_admission_options(parser)
     return parser.parse_intermixed_args()
 
 
@@ -151,7 +134,7 @@ def main() -> int:
     options = parse_options()
     parts = {name: part for part in select_names(options.parts.split(","), CASES) for name in CASES[part]}
     cases = [(parts[name], name) for name in select_names(options.names, parts)]
-    series = RealSeries(options)
+    series = RealSeries("real", options)
     os.environ["PIP_FIND_LINKS"] = f"{WHEELS.as_uri()} {os.environ.get('PIP_FIND_LINKS', '')}"
     if any(name == ATTACHED_MONGODB for _, name in cases):
         AttachedSystem("mongodb").build_images()

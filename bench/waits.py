@@ -1,8 +1,8 @@
-"""Measures how much of a run's wall time is spent on faults, in this checkout and an earlier one.
+"""Measures how much of a run's wall time is spent on faults, in this checkout and at an earlier commit.
 
-    ./dev bench waits --before CHECKOUT [etcd] [patroni] [drill]
+    ./dev bench waits [--before REV] [etcd] [patroni] [drill]
 
-CHECKOUT is a clone at the earlier commit, after `./dev setup`. Times are those of the whole command. Images are built beforehand.
+Times are those of the whole command. Images are built beforehand. The runs are kept in store/waits.
 
 etcd, patroni  Both play the episodes that the earlier default lists, in the same order, so that new and shorter ones do not count as a
                gain. They run side by side, since they mostly wait for the system's timers. Patroni runs on copies.
@@ -13,19 +13,19 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import shutil
-import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
+from admission import measure_load
+from builds import COPIES, Build
 from copies import Project
 from evidence_blocks import Row, format_source, format_table, read_newest_rows
-from validation import FIGURES, TOP, describe_commit
+from real_cases import BEFORE
+from untuned import RUN_TIMEOUT_S
+from validation import FIGURES, TOP
 
 from splitbrain.harness.core.protocols.schedule import EPISODES_EVENT
 from splitbrain.harness.store.events import read_events
@@ -40,58 +40,61 @@ CASES = (*EPISODE_CASES, "drill")
 VERDICTS = {0: "VALID", 1: "INVALID", 2: "UNKNOWN"}
 
 
-def run_in_checkout(checkout: Path, *arguments: str) -> int:
-    """Run that checkout's command line, and return its exit code."""
-    command = [str(checkout / ".venv/bin/python"), "-m", "splitbrain", *arguments]
-    return subprocess.run(command, cwd=checkout, stdin=subprocess.DEVNULL, stdout=sys.stderr).returncode
-
-
-def measure_run(case: str, checkout: Path, arguments: list[str]) -> None:
+def measure_run(case: str, build: Build, arguments: list[str]) -> None:
     """Make one run, and store its row."""
-    with tempfile.TemporaryDirectory(prefix="splitbrain-bench-") as store:
-        begun = time.monotonic()
-        code = run_in_checkout(checkout, "run", *arguments, "--seed", "1", "--yes", "--store", store)
-        wall_s = time.monotonic() - begun
-        if code not in VERDICTS:
-            sys.exit(f"{case}: the run ended with code {code}")
-        events = read_events(next(Path(store).glob("2*/events.jsonl")))
+    store = TOP / "store" / "waits" / case.replace(", ", "-")
+    with measure_load() as load:
+        finished = build.run("run", *arguments, "--seed", "1", "--yes", "--store", str(store), timeout_s=RUN_TIMEOUT_S)
+    print(finished.errors, finished.output, file=sys.stderr)
+    if finished.code not in VERDICTS:
+        sys.exit(f"{case}: the run ended with code {finished.code}")
+    events = read_events(max(store.glob("2*/events.jsonl")))
     phases = {event["phase"]: event["time"] / 1e9 for event in events if event["event"] == "phase"}
     row = {
-        "commit": describe_commit(checkout),
+        "commit": build.commit,
         "case": case,
-        "verdict": VERDICTS[code],
-        "wall_s": round(wall_s, 1),
+        "verdict": VERDICTS[finished.code],
+        "wall_s": round(finished.wall_s, 1),
         "settle_s": round(phases["final"] - phases["settle"], 1),
         "played": next((event["played"] for event in events if event["event"] == EPISODES_EVENT), None),
-        "load": round(os.getloadavg()[0], 1),
+        "load": load["mean_load"],
     }
     print(json.dumps(row), flush=True)
     with (FIGURES / "waits.jsonl").open("a") as file:
         file.write(json.dumps(row) + "\n")
 
 
-def measure_episodes(case: str, checkouts: Mapping[str, Path]) -> None:
-    with tempfile.TemporaryDirectory(prefix="splitbrain-bench-") as folder, ThreadPoolExecutor() as pool:
-        schedule = shutil.copy(checkouts["before"] / "nemeses/schedules/default.toml", f"{folder}/episodes.toml")
-        arguments = [*EPISODE_CASES[case], "--schedule", schedule]
-        list(pool.map(lambda side: measure_run(f"{case}, {side}", checkouts[side], arguments), checkouts))
+def measure_side_by_side(case: str, builds: Mapping[str, Build], arguments: list[str]) -> None:
+    with ThreadPoolExecutor() as pool:
+        try:
+            list(pool.map(lambda side: measure_run(f"{case}, {side}", builds[side], arguments), builds))
+        finally:  # Ctrl-C does not reach a build's commands
+            for build in builds.values():
+                build.stop()
 
 
-def measure_case(case: str, checkouts: Mapping[str, Path]) -> None:
+def measure_episodes(case: str, builds: Mapping[str, Build]) -> None:
+    earlier_default = COPIES / builds["before"].commit / "source/nemeses/schedules/default.toml"
+    with tempfile.TemporaryDirectory(prefix="splitbrain-bench-") as folder:
+        schedule = shutil.copy(earlier_default, f"{folder}/episodes.toml")
+        measure_side_by_side(case, builds, [*EPISODE_CASES[case], "--schedule", schedule])
+
+
+def measure_case(case: str, builds: Mapping[str, Build]) -> None:
     if case == "etcd":
-        for checkout in checkouts.values():
-            run_in_checkout(checkout, "prepare", "etcd")
-        measure_episodes(case, checkouts)
+        for build in builds.values():
+            build.run("prepare", "etcd", timeout_s=RUN_TIMEOUT_S)
+        measure_episodes(case, builds)
         return
     project = Project(PATRONI)
     with project.build():
         if case == "patroni":
-            measure_episodes(case, checkouts)
+            measure_episodes(case, builds)
             return
         arguments = ["--compose", project.name, *DRILL, "--schedule", str(PATRONI.with_name("drill.toml"))]
-        for side, checkout in checkouts.items():
+        for side, build in builds.items():
             with project.start():
-                measure_run(f"{case}, {side}", checkout, arguments)
+                measure_side_by_side(case, {side: build}, arguments)
 
 
 def _format_row(row: Row) -> tuple[object, ...]:
@@ -106,20 +109,18 @@ def format_waits() -> Iterator[str]:
         yield "No run is recorded."
         return
     yield from format_table("run | wall time | settling | completed episodes | per minute | verdict | load average", map(_format_row, rows))
-    yield from format_source("./dev bench waits --before CHECKOUT", "waits", rows)
+    yield from format_source("./dev bench waits", "waits", rows)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--before", type=Path, required=True, metavar="CHECKOUT")
+    parser.add_argument("--before", default=BEFORE, metavar="REV", help="the earlier commit (default: %(default)s)")
     parser.add_argument("cases", nargs="*", default=CASES)
     options = parser.parse_args()
     if not set(options.cases).issubset(CASES):
         parser.error(f"the cases are {', '.join(CASES)}")
-    if not (options.before / ".venv").is_dir():
-        parser.error(f"{options.before} has no .venv; run ./dev setup there")
     for case in options.cases:
-        measure_case(case, {"before": options.before.absolute(), "after": TOP})
+        measure_case(case, {"before": Build(options.before), "after": Build("")})
     return 0
 
 
