@@ -145,5 +145,5 @@ def test_spare_clients_see_the_end_of_an_outage_in_which_requests_hang(tmp_path,
     load = gen.time_limit(30, gen.clients(gen.stagger(0.02, gen.repeat({"f": "add", "value": 1, "node": "n1"}))))
     run = SimulatedRun().inject("pause", START, END, nodes=["n2"])
     run.ops += simulate_generator(SpareClients(load, timeout_s), complete, clients=2 + count_spare_clients(timeout_s))
-    outage = check(run, tmp_path).availability[0].writes
+    outage = check(run, tmp_path).availability[-1].writes
     assert abs(outage.down_s - down_s) <= outage.precision_s < 0.5
