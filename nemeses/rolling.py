@@ -3,7 +3,9 @@
 Breaks        quorums that count a node before it has caught up, leaders that move at every step, clients that find no leader.
 Kinds         by stop (SIGTERM, as operators do), kill (SIGKILL) or delete (the pod, as a Kubernetes rollout does); `pause` seconds
               between turns.
-Mechanism     stop or kill, start, then the target's readiness check, node by node in the order of their names.
+Mechanism     stop or kill, start, then the target's readiness check, node by node in the order of their names. With
+              order = "primary-last", a primary waits until only primaries are left; the roles are read again before each turn. A container
+              gets its own `stop_signal`, and is killed after its `stop_grace_period` (at most 300 s); without one, after `limit`.
 Proof         each node that was up went down and serves again; this also counts as exercised.
 Undone by     itself, before its operation completes. If the run ends first, the final heal starts the nodes.
 Cannot reach  the nodes after one that does not serve within `limit`: the fault stops there and reports why, as an operator would.
@@ -20,7 +22,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Recover
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.node_by_node import TURN_OPTIONS, restart_in_turn
+from splitbrain.nemeses.shared.node_by_node import TURN_OPTIONS, count_turn_seconds, restart_in_turn
 
 
 class Rolling(Fault):
@@ -42,6 +44,10 @@ class Rolling(Fault):
     def needs(self, params: Mapping[str, Any]) -> list[str]:
         """Return what these parameters need from the cluster besides `effect`."""
         return ["delete"] if params.get("by") == "delete" else []
+
+    def count_extra_seconds(self, params: Mapping[str, Any], view: View) -> float:
+        """Return the longest that the turns of all nodes can take."""
+        return count_turn_seconds(params, view)
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose all nodes, mostly with a graceful stop, as an operator would."""

@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.conditions import Failover, FaultConditio
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.shared.node_by_node import MAX_STEP_S
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 
@@ -34,8 +35,12 @@ class Stop(Fault):
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Failover(), Recovery())
     title: ClassVar[str] = "services are stopped gracefully (SIGTERM), and restarted when the fault ends"
     options: ClassVar = {
-        "limit": Option("10s", "how long a node may take to exit", bounds=(0.1, 50), is_time=True),  # an operation times out after a minute
+        "limit": Option("10s", "how long a node may take to exit", bounds=(0.1, MAX_STEP_S), is_time=True),
     }
+
+    def count_extra_seconds(self, params: Mapping[str, Any], view: View) -> float:
+        """Return the line's own limit."""
+        return float(params["limit"])
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose one node, the primary, or all nodes."""

@@ -24,7 +24,7 @@ from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, Vie
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.node_changes import IMAGE_NEED, NodeEditor, Replacement, choose_basis
 from splitbrain.harness.core.util.user_code import call_hook
-from splitbrain.nemeses.shared.node_by_node import PROMISED, TURN_OPTIONS, restart_in_turn
+from splitbrain.nemeses.shared.node_by_node import PROMISED, TURN_OPTIONS, count_turn_seconds, restart_in_turn
 
 
 class Upgrade(Fault):
@@ -57,6 +57,10 @@ class Upgrade(Fault):
     def nonsense(self, params: Mapping[str, Any]) -> str:
         """Return an error message if the new version is named twice, otherwise ""."""
         return "give either `version` or `image`" if params.get("image") and params.get("version") else ""
+
+    def count_extra_seconds(self, params: Mapping[str, Any], view: View) -> float:
+        """Return the longest that the turns of all nodes can take."""
+        return count_turn_seconds(params, view)
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose all nodes, or only some, so that different versions keep running together."""

@@ -9,6 +9,7 @@ from splitbrain.nemeses.schedule.conditions import Condition, ScheduleEvent, req
 from splitbrain.nemeses.schedule.line import Line
 from splitbrain.nemeses.schedule.node_selectors import ONE_REPLICA
 from splitbrain.nemeses.schedule.random_values import alternatives
+from splitbrain.nemeses.shared.node_by_node import PRIMARY_LAST
 
 
 def describe_primary_need(lines: Sequence[Line]) -> str:
@@ -18,6 +19,8 @@ def describe_primary_need(lines: Sequence[Line]) -> str:
             continue
         if _aims_at_primary(line):
             return f"line {number} of the schedule ({line.fault}) selects its nodes by the primary"
+        if PRIMARY_LAST in alternatives(line.params.get("order")):
+            return f"line {number} of the schedule ({line.fault}) takes the primary last"
         # With `for`, the fault ends even if no new primary is ever seen.
         if _wait_only_for_primary(line.when) or (line.lasts is None and _wait_only_for_primary(line.until)):
             return f"line {number} of the schedule ({line.fault}) waits for a new primary"

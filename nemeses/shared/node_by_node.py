@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from itertools import chain
 from typing import Any
 
 from splitbrain.harness.core.errors import Unsupported
@@ -17,13 +18,16 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, PlaneDefaults
 from splitbrain.harness.core.protocols.optional import with_defaults
+from splitbrain.nemeses.schedule.node_selectors import MAX_PRIMARY_WAIT_S, NoNodesSelected, find_primaries
 
-TOTAL_TIMEOUT_S = 50.0  # for all nodes together, because an operation times out after a minute
-MIN_STEP_TIMEOUT_S = 1.0
+MAX_STEP_S = 300.0  # for a node to exit, or to serve again; the final heal must be able to wait for that
+START_ALLOWANCE_S = 10.0  # for the cluster to start a node
+PRIMARY_LAST = "primary-last"
 MECHANISMS = {"stop": "SIGTERM, start", "kill": "SIGKILL, start", "delete": "delete the pod"}
 TURN_OPTIONS = {
-    "limit": Option("20s", "how long a node may take to serve again", bounds=(0.1, 50), is_time=True),
-    "pause": Option("0s", "time between turns", bounds=(0, 50), is_time=True),
+    "limit": Option("20s", "how long a node may take to serve again", bounds=(0.1, MAX_STEP_S), is_time=True),
+    "pause": Option("0s", "time between turns", bounds=(0, MAX_STEP_S), is_time=True),
+    "order": Option("name", "the order of the turns", ("name", PRIMARY_LAST)),
 }
 PROMISED = Option(False, "the system promises to survive this change of its containers, so violations after it count")
 NodeChange = Callable[[str], Awaitable[None]]
@@ -35,23 +39,50 @@ async def delete_pods(plane: FaultPlane, nodes: Sequence[str], grace_s: float) -
     return await pods.delete(nodes, grace_s)
 
 
+def count_turn_seconds(params: Mapping[str, Any], view: View) -> float:
+    """Return the longest that `restart_in_turn` can take, if every node has a turn."""
+    turn_s = MAX_PRIMARY_WAIT_S + START_ALLOWANCE_S + float(params["limit"]) + float(params["pause"])
+    return sum(turn_s + _choose_grace_s(node, params, view) for node in view.nodes)
+
+
+def _choose_grace_s(node: str, params: Mapping[str, Any], view: View) -> float:
+    """Return how long a node may take to exit before it is killed."""
+    grace_s = view.cluster.get_stop_grace_s(node) if view.cluster is not None else None
+    if grace_s is None:
+        return float(params["limit"])
+    return MAX_STEP_S if grace_s < 0 else min(grace_s, MAX_STEP_S)
+
+
 async def restart_in_turn(
     plane: FaultPlane, token: str, groups: Sequence[Sequence[str]], params: Mapping[str, Any], view: View, change: NodeChange | None = None
 ) -> Outcome:
     """Restart these groups of nodes one after the other. The fault counts as injected if every node that was up serves again.
 
     `params` has "by" (a key of MECHANISMS), "limit" (seconds that a node may take to serve again) and "pause" (seconds between groups).
+    It may have "order".
     """
     reports: dict[str, NodeEvidence] = {}
     why, began = "", time.monotonic()
-    for index, group in enumerate(groups):
+    waiting = list(groups)
+    takes_primary_last = params.get("order") == PRIMARY_LAST and len(groups) > 1
+    while waiting:
         try:
-            why = await _restart_group(plane, token, group, params, view, change, reports, began + TOTAL_TIMEOUT_S)
+            primaries = set(await find_primaries(view)) if takes_primary_last else set()  # each turn may have moved them
+        except NoNodesSelected:
+            why = f"no node reports itself as primary, so it cannot be taken last; not restarted: {', '.join(chain(*waiting))}"
+            break
+        group = next(filter(primaries.isdisjoint, waiting), waiting[0])
+        waiting.remove(group)
+        turn_began_s = time.monotonic() - began
+        try:
+            why = await _restart_group(plane, token, group, params, view, change, reports)
         except Unsupported as refusal:  # as when the run's final heal has begun
             why = f"{', '.join(group)}: {refusal}"
-        remaining = [node for rest in groups[index + 1 :] for node in rest]
-        if not why and remaining and time.monotonic() - began + float(params["pause"]) > TOTAL_TIMEOUT_S:
-            why = f"the time limit of {TOTAL_TIMEOUT_S:g} s was reached"
+        for node in reports.keys() & group:
+            reports[node] |= {"began_after_s": round(turn_began_s, 3), "ended_after_s": round(time.monotonic() - began, 3)}
+            if takes_primary_last:
+                reports[node]["was_primary"] = node in primaries
+        remaining = list(chain(*waiting))
         if why:
             why += f"; not restarted: {', '.join(remaining)}" if remaining else ""
             break
@@ -78,20 +109,17 @@ async def _restart_group(
     view: View,
     change: NodeChange | None,
     reports: dict[str, NodeEvidence],
-    deadline: float,
 ) -> str:
     """Restart one group of nodes. Return the reason for a failure, or ""."""
     start = time.monotonic()
-
-    def limit_s() -> float:
-        return min(float(params["limit"]), max(MIN_STEP_TIMEOUT_S, deadline - time.monotonic()))
-
+    limit_s = float(params["limit"])
+    grace_s = max(_choose_grace_s(node, params, view) for node in group)
     if params["by"] == "delete":
-        stop_evidence = await delete_pods(plane, group, limit_s())
+        stop_evidence = await delete_pods(plane, group, grace_s)
         if not stop_evidence["in_place"]:
             return str(stop_evidence["why"])
     else:
-        stop_evidence = await (plane.kill(token, group) if params["by"] == "kill" else plane.stop(token, group, limit_s()))
+        stop_evidence = await (plane.kill(token, group) if params["by"] == "kill" else plane.stop(token, group, grace_s))
     for node in group:
         each = stop_evidence["nodes"][node]
         reports[node] = {"pids": each["pids"], "was_up": each["was_up"], "graceful": each.get("graceful", False), "in_place": False}
@@ -108,13 +136,12 @@ async def _restart_group(
         if node in start_evidence.get("killed", {}) and (start_report is None or "waits_for" in start_report):
             return f"{node} was not restarted, because another fault keeps it down"
         down_ms = (time.monotonic() - start) * 1e3
-        allowed_s = limit_s()
-        problem = await view.running.serves(node, allowed_s) if view.running is not None else ""
+        problem = await view.running.serves(node, limit_s) if view.running is not None else ""
         reports[node] |= {
             "in_place": not problem,
             "started_after_ms": round(down_ms, 1),
             "served_after_s": round(time.monotonic() - start, 2),
         }
         if problem:
-            return f"{node} was not serving {allowed_s:.3g} s after its restart: {problem}"
+            return f"{node} was not serving {limit_s:.3g} s after its restart: {problem}"
     return ""

@@ -259,7 +259,7 @@ async def test_failed_join_is_retried_by_the_final_heal(monkeypatch):
 
 
 async def test_slow_stops_stay_within_the_total_timeout(monkeypatch):
-    """Three nodes that ignore SIGTERM for 20 s each must not exceed the operation's one-minute timeout."""
+    """Three nodes that ignore SIGTERM for 20 s each must not exceed the operation's timeout."""
     now = [0.0]
 
     class Plane:
@@ -271,9 +271,46 @@ async def test_slow_stops_stay_within_the_total_timeout(monkeypatch):
             return {"in_place": True}
 
     monkeypatch.setattr(turns, "time", SimpleNamespace(monotonic=lambda: now[0]))
-    view = SimpleNamespace(running=None)
+    view = SimpleNamespace(running=None, cluster=None, nodes=NODES)
     outcome = await turns.restart_in_turn(Plane(), "1", [["n1"], ["n2"], ["n3"]], {"by": "stop", "limit": 20.0, "pause": 0.0}, view)
-    assert outcome.result == "injected" and now[0] <= turns.TOTAL_TIMEOUT_S
+    assert outcome.result == "injected" and now[0] == 60  # the last node gets as long as the first
+    assert now[0] < Rolling().count_extra_seconds({"limit": 20.0, "pause": 0.0}, view)
+    assert [(each["began_after_s"], each["ended_after_s"]) for each in outcome.evidence["nodes"].values()] == [(0, 20), (20, 40), (40, 60)]
+
+
+@pytest.mark.parametrize("fault", [Rolling, Upgrade])
+@pytest.mark.parametrize(("primaries", "order"), [("n1 n1 n1", "n2 n3 n1"), ("n1 n3 n3", "n2 n1 n3")])
+async def test_the_primary_is_taken_last_even_if_it_moves(fault, primaries, order):
+    world, answers = FakeCluster(), iter(primaries.split())
+
+    async def list_primaries():
+        return [next(answers)]
+
+    world.target.explain_no_primary = lambda: None
+    await fault().inject(world, "1", NODES, {**UPGRADE_PARAMS, "order": "primary-last"}, world.view()._replace(primaries=list_primaries))
+    assert [entry.split()[1] for entry in world.log if entry.startswith("stop")] == order.split()
+
+
+async def test_an_unknown_primary_is_not_guessed():
+    world = FakeCluster()
+    outcome = await Rolling().inject(world, "1", NODES, {**ROLLING_PARAMS, "order": "primary-last"}, world.view())
+    assert outcome.result == "failed" and not world.log
+
+
+async def test_each_node_gets_its_own_grace_period():
+    limits = []
+
+    class Containers(FakeCluster):
+        def get_stop_grace_s(self, node):
+            return {"n1": 90, "n2": 0}.get(node)
+
+        async def stop(self, token, nodes, limit_s):
+            limits.append(limit_s)
+            return await super().stop(token, nodes, limit_s)
+
+    world = Containers()
+    await Rolling().inject(world, "1", NODES, ROLLING_PARAMS, world.view().of(world))
+    assert limits == [90, 0, ROLLING_PARAMS["limit"]]
 
 
 async def test_a_new_node_is_told_to_join_once_it_runs():

@@ -207,6 +207,10 @@ class ClusterDefaults(Defaults, Protocol):
         """Return the name of the node's container, or "" if it has none."""
         return ""
 
+    def get_stop_grace_s(self, node: str) -> float | None:
+        """Return how long the node's own configuration lets it take to shut down: None if it does not say, negative for no limit."""
+        return None
+
     async def backends(self) -> Sequence[str]:
         """Return the nodes in `apart` that the client-facing nodes connect to."""
         return ()
