@@ -238,6 +238,19 @@ def test_run_without_a_target_says_so_in_one_line(detected, capsys):
     )
 
 
+def test_a_series_is_offered_no_run_command_but_the_guide_for_its_application(detected, capsys):
+    command.choose_target(Plan("", compose="market"), is_series=True)
+    notes = capsys.readouterr().err
+    assert "splitbrain run" not in notes and "application-failover.md" in notes
+
+
+def test_look_leaves_the_statements_to_its_json(detected, capsys):
+    detected.systems[0].statements = ["create table x"]
+    for as_json in (False, True):
+        command.look_command(Plan("", compose="market"), as_json)
+        assert ("create table x" in capsys.readouterr().out) == as_json
+
+
 def test_write_without_a_document_gives_a_skeleton_and_never_overwrites(detected, capsys, tmp_path):
     path = tmp_path / "shop.toml"
     assert command.look_command(Plan("", compose="market"), False, str(path)) == 0

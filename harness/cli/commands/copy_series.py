@@ -83,7 +83,7 @@ def _inspect_copy(plan: Plan, confirmed: bool) -> bool:
         if system is not None and has_database(plan):
             plan.nodes = len(system.nodes)
     else:
-        system = choose_target(plan)
+        system = choose_target(plan, is_series=True)
         plan.nodes = len(system.nodes)
     admit_attached_run(plan, system, confirmed, may_reduce_clients=False)
     return confirmed or (system is not None and system.answered and bool(system.risk))

@@ -58,6 +58,7 @@ from splitbrain.harness.store.plan import Admission, Plan, check_attach, locate_
 from splitbrain.harness.store.resolve import get_faulted_plan, request_database
 
 FAILOVER_MARGINS = {FAILOVER_SCHEDULE: 1.5, COPY_SCHEDULE: 4.0}  # each needs a time limit of this many failover times
+SYSTEM_FILE_HINT = "describe its requests in a system file: docs/guides/application-failover.md"
 PROJECT_HINT = "--compose PROJECT, --context NAME --namespace NAME, --label key=value or --containers a,b,c"
 
 
@@ -210,8 +211,11 @@ def _add_application_commands(plan: Plan, detection: ProjectReport) -> None:
         application.faults_command = format_run_command(msgspec.structs.replace(plan, service=names, nemesis=system.faults), system)
 
 
-def choose_target(plan: Plan, may_extend_time: bool = False) -> SystemReport:
-    """Complete a plan that has no target with the system detected in its project, and a suitable workload and faults. Return it."""
+def choose_target(plan: Plan, may_extend_time: bool = False, is_series: bool = False) -> SystemReport:
+    """Complete a plan that has no target with the system detected in its project, and a suitable workload and faults. Return it.
+
+    With `is_series`, the plan is for a search or another series of runs, to which no `splitbrain run` command is equivalent.
+    """
     if not plan.attach:
         way_out = f"name a target from `splitbrain list targets`, or use {PROJECT_HINT}"
         raise UsageError("neither a target nor a project is given", way_out=way_out)
@@ -222,10 +226,13 @@ def choose_target(plan: Plan, may_extend_time: bool = False) -> SystemReport:
     if (application := detection.application) and detection.systems:
         untested = f"testing a database does not test the application ({', '.join(application.members)})"
         _print_notice(f"note: {untested}; to draft scenarios for it: {application.command}")
+        _print_notice(f"note: to test it during a failover, {SYSTEM_FILE_HINT}")
     system = select_only_system(detection, [format_run_command(plan, each) for each in detection.systems])
     if may_extend_time:
         plan.time_limit = _fit_time_limit(plan, system)
-    print(f"{_format_headline(system)}\nequivalent command: {format_run_command(plan, system)}", file=sys.stderr)
+    print(_format_headline(system), file=sys.stderr)
+    if not is_series:
+        print(f"equivalent command: {format_run_command(plan, system)}", file=sys.stderr)
     if system.not_default and not plan.nemesis and not plan.schedule:
         _print_notice(f"note: {_describe_omitted(system)}")
     _complete_plan(plan, system)
@@ -430,7 +437,8 @@ def _format_application_advice(detection: ProjectReport) -> Iterator[str]:
     assert detection.application is not None
     yield from ("", "To test the application, draft scenarios:", "", f"  {detection.application.command}")
     if systems := " or ".join(dict.fromkeys(each.system for each in detection.systems)):
-        yield from ("", f"Testing {systems} does not test this application: none of its code gets a request.", "")
+        yield from ("", f"Testing {systems} does not test this application: none of its code gets a request.")
+        yield from (f"To test it during a failover, {SYSTEM_FILE_HINT}", "")
     else:
         yield from ("", "No supported database was detected. If this is a database of your own, --write FILE.py drafts a target for it.")
 
@@ -482,7 +490,7 @@ def _format_project_lines(plan: Plan, system: SystemReport, detection: ProjectRe
     if plan.compose_files:
         yield "each run starts a fresh copy and removes it, so no fault is left out to protect data"
     else:
-        yield from map(escape_line, system.describe_writes())
+        yield from map(escape_line, system.describe_writes(lists_statements=False))
     yield from (escape_line(f"warning: {text}") for text in (*system.warnings, *system.on_restart))
     if system.avoided:
         yield (

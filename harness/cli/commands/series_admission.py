@@ -36,7 +36,7 @@ def open_attached_series(plan: Plan, jobs: int, scheduler: str, confirmed: bool,
         namespace = check_access(plan.attach)
         plan.api_server, plan.namespace_uid = namespace.server, namespace.uid
     plan.keep_data = False  # each of the many runs would keep its data
-    system = apply_detected_settings(plan) if plan.target else choose_target(plan)
+    system = apply_detected_settings(plan) if plan.target else choose_target(plan, is_series=True)
     faulted = get_faulted_plan(plan)
     inspect = partial(inspect_project, plan.attach, faulted.target_options, faulted.target)
     state = _summarize(faulted, await_startup(plan, inspect, needs_system=False), was_detected=False)
