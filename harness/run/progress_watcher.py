@@ -20,6 +20,7 @@ from splitbrain.harness.check.final_wait import IN_SYNC
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.node_roles import list_serving_nodes
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.protocols.entry_point import FLOATING_NODE
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.schedule import SERVED
 from splitbrain.harness.core.protocols.target import Target
@@ -103,7 +104,7 @@ class ProgressWatcher:
         if not self._primaries.claims.get_ranks() or self._has_deposed_primary():
             return False
         down = self._active.down  # a paused node answers its requests when it resumes
-        nodes = self._loaded_nodes.intersection(self._running.names)
+        nodes = self._loaded_nodes.intersection([*self._running.names, FLOATING_NODE])
         return all((period.asked if node in down else period.answered)[node] >= REQUESTS_PER_NODE for node in nodes)
 
     async def check_recovered(self, needs_writes: bool = True) -> bool:

@@ -27,6 +27,7 @@ from splitbrain.harness.clusters.docker.helper import agent_argv
 from splitbrain.harness.clusters.docker.images import RELAY, helper_tag
 from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot, Inspector
 from splitbrain.harness.clusters.docker.leftovers import attached_by_other_runs
+from splitbrain.harness.clusters.docker.project_health import ProjectHealth
 from splitbrain.harness.clusters.docker.shared_namespaces import find_shared_namespaces
 from splitbrain.harness.clusters.docker.watch import read_last_line
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError
@@ -44,6 +45,7 @@ class ContainerApplication(Application):
     """An attached compose project, or containers that were selected by label or name."""
 
     requirement = "scenarios need Linux 5.13 or newer with nftables on Docker's host; see splitbrain doctor"
+    _health: ProjectHealth | None = None  # set by `open`
 
     def __init__(self, engine: Engine, attach: Attach, run_id: str) -> None:
         self._engine = engine
@@ -248,6 +250,8 @@ class ContainerApplication(Application):
             if busy := attached_by_other_runs(self._engine, self._run_id) & self.containers.keys():
                 raise SetupError(f"another run is attached to {min(busy)}", "nothing was touched", "wait until it has finished")
             record.write_record(self._engine, self._run_id, os.getpid(), list(self.containers))
+        self._health = await asyncio.to_thread(ProjectHealth, self._engine, self.containers, startup_s=0)
+        await asyncio.to_thread(self._health.wait_for_first_checks)  # their messages must not be taken for a request's
         labels = run_labels(self._run_id, os.getpid(), "helper")
         await self._link.start(agent_argv(self._run_id, labels, list(self.containers), program=RELAY))
         members = [self._describe_member(name) for name in self.containers if name not in (*on_host, *guests)]
@@ -262,6 +266,8 @@ class ContainerApplication(Application):
         self._endpoints.close()
         try:
             await asyncio.to_thread(self._restore)
+            if self._health is not None:
+                self.broken_containers.update(await asyncio.to_thread(self._health.find_broken))
         except SplitbrainError as error:
             self.left_behind.append(f"{error.seen}; run `splitbrain heal {self._run_id}`")
 

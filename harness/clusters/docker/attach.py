@@ -106,6 +106,15 @@ def list_running_selection(engine: Engine, attach: Attach) -> list[Node]:
     return _as_nodes([each for each in chosen if each["State"] == "running"])
 
 
+def list_running_with_siblings(engine: Engine, names: Collection[str]) -> list[str]:
+    """Return the running containers among these and the others of their Compose projects. Docker's exceptions propagate."""
+    listed = [each for each in list_all_containers(engine) if _labels(each).get(ROLE) in (None, "node")]
+    selected = [each for each in listed if _name(each) in names]
+    projects = {_labels(each)[PROJECT] for each in selected if PROJECT in _labels(each)}
+    siblings = [each for each in listed if _labels(each).get(PROJECT) in projects and not _is_one_off(each)]
+    return sorted({_name(each) for each in (*selected, *siblings) if each["State"] == "running"})
+
+
 def find_nodes(engine: Engine, attach: Attach, must_run: bool = True, ours: bool = False) -> list[Node]:
     """Return the nodes for the selected containers. With `must_run=False`, include stopped ones, except finished jobs.
 

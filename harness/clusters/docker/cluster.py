@@ -142,6 +142,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             await self._first_start()
         if self._traced_copy is not None:
             await self._traced_copy.relaunch([node for node in self.nodes if node.name not in self.apart])
+        await self._record_health()
 
     async def probe(self) -> Mapping[str, Mechanism]:
         """Return the available fault mechanisms. This creates an agent and disks as a run does, but no nodes."""
@@ -346,12 +347,12 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             self.apart = await find_non_members(self._endpoints, starts, container_name, ports, limit_s, self.spec.say)
         if self.spec.via:
             entry = self.entry_point = await resolve_entry_point(self._connected_engine, self.spec, cast(Cluster, self))
-            await self._endpoints.choose({name: self._containers.snapshots[name] for name in entry.nodes}, [entry.port])
+            await self._endpoints.choose({name: self._containers.snapshots[name] for name in entry.containers}, [entry.port])
         if (application := self.spec.application) is not None:
             entry = self.entry_point = await self._in_thread(locate_application, self._connected_engine, application, self)
             await self._endpoints.choose({name: self._containers.snapshots[name] for name in entry.nodes}, [*application.ports.values()])
         if self.apart:
-            unused = self.apart.keys() - set(self.entry_point.nodes if self.entry_point else ())
+            unused = self.apart.keys() - set(self.entry_point.proxies if self.entry_point else ())
             services, self.fragile = await self._in_thread(classify_non_members, self._connected_engine, self.nodes, unused)
             if services:
                 self.spec.emit("application", {"services": services})
@@ -451,6 +452,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
     async def _restore_attached(self) -> list[str]:
         """Restart borrowed containers that are down and remove the run's data from them. Return a message for each failure."""
         if not self.spec.attach.is_borrowed or self._nodes is None:
+            await self._report_broken_containers()
             return []
         labels = run_labels(self.run_id, self.spec.owner_pid, "holds")
         problems, moved = await self._in_thread(
@@ -458,12 +460,14 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         )
         for name, message in moved.items():  # reported even if the heal failed
             self.spec.emit("address-changed", {"node": name, "says": message})
+        health_report = asyncio.ensure_future(self._report_broken_containers())  # meanwhile, since each of these steps may wait
         if self._started and self.needs_tidying:
             problems += await run_data.tidy_cluster(self.spec, self)
         if self._baseline is not None:
             skipped = {node.name for node in self.nodes if self._nodes.is_stopped(node)} | self.finished
             for fields in await self._in_thread(self._baseline.describe_changes, self.serves, skipped, self.spec.logs):
                 self.spec.emit("left-behind", fields)
+        await health_report
         return problems
 
     def _take_down(self, keep: bool, problems: list[str]) -> None:

@@ -13,8 +13,10 @@ from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.exit_reports import ExitReports
 from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit
 from splitbrain.harness.clusters.docker.lasting_changes import Baseline
+from splitbrain.harness.clusters.docker.project_health import ProjectHealth
 from splitbrain.harness.clusters.docker.roster import ChangingCluster, Roster
 from splitbrain.harness.clusters.docker.site import DockerSite
+from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.cluster import (
     ClusterDefaults,
     HostDefaults,
@@ -34,6 +36,7 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
     _loop: asyncio.AbstractEventLoop | None = None
     _baseline: Baseline | None = None  # only of borrowed containers
     _roster: Roster | None = None  # only of attached containers
+    _health: ProjectHealth | None = None  # likewise
     _copy_editor: CopyEditor | None = None
     _admitted: Sequence[Node] = ()
 
@@ -65,6 +68,27 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
         self.former_nodes = [*self.former_nodes, node]
         self.nodes = [each for each in self.nodes if each != node]
         self.finished |= {node.name}  # so that no heal starts it
+
+    def get_stop_grace_s(self, node: str) -> float | None:
+        """Return the container's `stop_grace_period`, or None if it has none."""
+        return self._containers.snapshots[node].stop_grace_s
+
+    async def _record_health(self) -> None:
+        if self.spec.attach:
+            self._health = await asyncio.to_thread(ProjectHealth, self._connected_engine, [node.label for node in self.nodes])
+
+    async def _report_broken_containers(self) -> None:
+        """Emit an event for each container that was running or healthy before the run, and is not now."""
+        if self._health is None:
+            return
+        ended = [node for node in self.nodes if node.name in self.finished or self._containers.is_stopped(node)]
+        try:
+            broken = await asyncio.to_thread(self._health.find_broken, {node.label for node in (*ended, *self.former_nodes)})
+        except SplitbrainError as error:  # the clean-up must go on
+            self.spec.emit("untested", {"says": f"the containers' health after the run is unknown: {error.seen}"})
+            return
+        for container, problem in broken.items():
+            self.spec.emit("left-broken", {"container": container, "problem": problem, "says": f"{container} {problem}"})
 
     def _take_on(self, node: Node) -> None:
         engine = self._connected_engine
