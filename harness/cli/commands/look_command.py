@@ -54,6 +54,7 @@ from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.system_files import has_toml_suffix
 from splitbrain.harness.core.target_loading import format_target_options, load_target_class
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.run.default_load import choose_loss_workload
 from splitbrain.harness.store.plan import Admission, Plan, check_attach, locate_compose_files
 from splitbrain.harness.store.resolve import get_faulted_plan, request_database
 
@@ -341,7 +342,7 @@ def _detect_systems(plan: Plan) -> ProjectReport:
 def _complete_plan(plan: Plan, system: SystemReport) -> None:
     """Fill in the settings that the command line leaves open from the detected system."""
     plan.target = system.target
-    plan.workload = plan.workload or system.workload
+    plan.workload = plan.workload or choose_loss_workload(plan, system.workloads) or system.workload
     if system.failover_s is not None:
         plan.target_options.setdefault("T", system.failover_s)
     choose_default_faults(plan)
@@ -368,6 +369,8 @@ def format_run_command(plan: Plan, system: SystemReport) -> str:
         "--via": completed.via,
         "--workload": completed.workload,
         "--max-outage": completed.max_outage,
+        "--max-latency": completed.max_latency,
+        "--max-loss": completed.max_loss,
     }
     for option, value in {**options, "--schedule": completed.schedule, "--nemesis": completed.nemesis_words}.items():
         # These two options take a comma-separated list. Other lists, such as labels, repeat their option.
