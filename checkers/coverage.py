@@ -127,7 +127,7 @@ class Coverage:
         reasons += [gap.reason for gap in decisive]
         futile_hints = [MORE_LOAD_HINT] if any(gap.is_failing for gap in too_few) else []  # more load would only fail too
         remarks = [gap.describe(with_hint=gap.reason.hint not in futile_hints) for gap in gaps if gap not in decisive]
-        facts["not_exercised"] = [*remarks, *_describe_lapses(faults)]
+        facts["not_exercised"] = [*remarks, *_describe_lapses(faults), *_describe_forced_stops(intervals)]
         if reasons:
             return Verdict("unknown", reasons=reasons, facts=facts)
         return Verdict(True, reasons=list(_list_limits(faults, idle_events)), facts=facts)
@@ -229,6 +229,16 @@ def _describe_lapses(faults: dict[str, dict[str, Any]]) -> Iterable[str]:
     for kind, facts in faults.items():
         if facts["exercised"] and facts.get("unverified"):
             yield f"{kind} was not verified {format_times(facts['unverified'])} ({facts['unverified_why']})"
+
+
+def _describe_forced_stops(intervals: Sequence[FaultInterval]) -> Iterable[str]:
+    """Yield a note if a rolling restart or an upgrade had to kill nodes that it was meant to stop."""
+    killed: set[str] = set()
+    for fault in intervals:
+        if fault.kind in ("rolling", "upgrade") and str(fault.evidence.get("mechanism")).startswith("SIGTERM"):
+            killed.update(node for node, turn in fault.evidence.get("nodes", {}).items() if turn.get("graceful") is False)
+    if killed:
+        yield f"the shutdown of {', '.join(sorted(killed))} did not finish, and ended with SIGKILL"
 
 
 def _describe_cluster(context: CheckContext) -> str:

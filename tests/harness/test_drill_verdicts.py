@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.checkers.coverage import _describe_forced_stops
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.experiments.search.composition import discover_moves
@@ -53,6 +54,13 @@ async def test_a_long_command_gets_its_time_and_delays_no_other_timeout(tmp_path
 
 def test_taking_the_primary_last_needs_a_target_that_names_one(tmp_path):
     assert driver(tmp_path, '[[line]]\nat = 1\nfault = "rolling"\ntarget = "all"\norder = "primary-last"\n').primary_need
+
+
+@pytest.mark.parametrize(("mechanism", "notes"), [("SIGTERM, start", [True]), ("SIGKILL, start", [])])
+def test_a_node_that_outlasts_its_grace_period_is_named(mechanism, notes):
+    evidence = {"mechanism": mechanism, "nodes": {"n1": {"graceful": True}, "n2": {"graceful": False}}}
+    found = _describe_forced_stops([SimpleNamespace(kind="rolling", evidence=evidence)])
+    assert ["n2" in note and "n1" not in note for note in found] == notes
 
 
 def test_a_table_does_not_hide_the_message_of_a_command():

@@ -29,8 +29,8 @@ def make_snapshot(number):
 
 @pytest.fixture
 def resolve(monkeypatch):
-    def resolve_address(address=FLOATING, holder=2, interface="br0", is_local=True):
-        monkeypatch.setattr(floating_address, "read_local_addresses", lambda pid: {address} if pid == holder else set())
+    def resolve_address(address=FLOATING, holders=(2,), interface="br0", is_local=True):
+        monkeypatch.setattr(floating_address, "read_local_addresses", lambda pid: {address} if pid in holders else set())
         monkeypatch.setattr(floating_address, "find_interface", lambda _: interface)
         monkeypatch.setattr(floating_address, "is_started_here", lambda _: is_local)
         snapshots = {f"n{number}": make_snapshot(number) for number in (1, 2, 3)}
@@ -45,7 +45,7 @@ def test_the_holder_and_its_standby_are_the_proxies(resolve):
 
 
 def test_a_server_that_holds_the_address_stays_a_server(resolve):
-    entry = resolve(holder=1)
+    entry = resolve(holders=[1])
     assert (entry.port, entry.proxies, entry.containers) == (2379, {}, ())
 
 
@@ -55,7 +55,8 @@ def test_a_server_that_holds_the_address_stays_a_server(resolve):
         {"address": "192.0.2.200"},
         {"address": "127.0.0.1"},
         {"address": "192.0.2.12"},
-        {"holder": None},
+        {"holders": []},
+        {"holders": [2, 3]},
         {"interface": "tun0"},
         {"is_local": False},
     ],

@@ -91,7 +91,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         self.is_copy = spec.attach.copy is not None
         self.shared = spec.attach.is_borrowed
         self.command_variables = spec.attach.copy.environment if spec.attach.copy else {}
-        self._exit_reports = ExitReports(self._emit_threadsafe)
+        self._exit_reports = ExitReports(self._emit_exit)
         self._sdk_output: AttachedOutput | CreatedOutput = CreatedOutput(self.plane, self.nodes)
 
     async def up(self) -> None:

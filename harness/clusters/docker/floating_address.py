@@ -1,7 +1,7 @@
 """Resolves `--via ADDRESS[:PORT]`: an address that moves between a project's containers, as with keepalived or vip-manager.
 
-No packet is sent to the address until it is known to be the project's: it is in the subnet of a selected container, such a container holds
-it now, and this machine routes it to that container's bridge.
+No packet is sent to the address until it is known to be the project's: it is in the subnet of a selected container, exactly one of them
+holds it now, and this machine routes it to that container's bridge.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def resolve_floating_address(
     servers: Collection[str],
     server_ports: Collection[int],
 ) -> EntryPoint:
-    """Return the entry point. Raise UsageError if the address cannot be the project's, and StartingError if nobody holds it yet."""
+    """Return the entry point. Raise UsageError if the address cannot be the project's, and StartingError unless it has one holder."""
     holder = _find_holder(via.name, snapshots, containers)
     port = entry_points.choose_port(via, containers[holder], server_ports)
     proxies = {} if holder in servers else entry_points.trace_proxies([holder], servers, containers)
@@ -53,10 +53,15 @@ def _find_holder(address: str, snapshots: Mapping[str, ContainerSnapshot], conta
     local = {node: snapshot for node, snapshot in candidates.items() if is_started_here(snapshot)}
     if not local:
         raise UsageError(f"--via {address} needs a Docker Engine whose networks are on this machine", UNTOUCHED, PROXY_HINT)
-    holder = next((node for node, snapshot in local.items() if address in read_local_addresses(snapshot.pid)), None)
-    if holder is None:
+    holders = [node for node, snapshot in local.items() if address in read_local_addresses(snapshot.pid)]
+    if not holders:
         hint = "check the address, and select the containers between which it moves"
         raise StartingError(f"--via {address} is held by none of the selected containers", UNTOUCHED, hint)
+    if len(holders) > 1:  # nobody would announce a takeover, so the run would measure this machine's ARP cache
+        names = " and ".join(containers[node].name for node in holders)
+        hint = "Docker may drop multicast on an internal network, such as a copy's: set keepalived's unicast_peer"
+        raise StartingError(f"--via {address} is held by {names} at once, so they do not hear each other", UNTOUCHED, hint)
+    [holder] = holders
     if find_interface(address) not in local[holder].bridges.values():
         raise UsageError(f"this machine does not route {address} to the project's network", UNTOUCHED, PROXY_HINT)
     return holder

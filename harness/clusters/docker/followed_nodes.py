@@ -122,6 +122,11 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
         self.finished |= {node} if exit_event.finished else set()
         self._exit_reports.report(exit_event.kind, {"node": node, "code": code, "says": exit_event.says})
 
+    def _emit_exit(self, kind: str, fields: Mapping[str, Any]) -> None:
+        if kind == "exit-apart" and self._health is not None:  # no checker reports these
+            self._health.note_exit(self._node(fields["node"]).label, fields["code"])
+        self._emit_threadsafe(kind, fields)
+
     def _emit_threadsafe(self, kind: str, fields: Mapping[str, Any]) -> None:
         """Emit an event from another thread."""
         with contextlib.suppress(RuntimeError):  # the loop is over

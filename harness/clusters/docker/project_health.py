@@ -38,6 +38,7 @@ class ProjectHealth:
         self._engine = copy.copy(engine)
         self._engine.on_stall = lambda _: None  # no client waits for these commands, so a slow one must not excuse an outage
         self._run_ended = threading.Event()
+        self._exits: dict[str, str] = {}
         with engine.translate_errors("inspecting the project's containers"):
             inspections = {name: self._inspect(name) for name in list_running_with_siblings(engine, selected)}
         self._before = {name: inspected for name, inspected in inspections.items() if inspected is not None}
@@ -49,13 +50,21 @@ class ProjectHealth:
         """Wait until it is known which containers are healthy."""
         wait(self._was_healthy.values())
 
+    def note_exit(self, name: str, code: int) -> None:
+        """Remember that a container exited by itself. If Docker does not restart it, the final heal does, which must not hide that."""
+        if name not in self._before:
+            return
+        policy = self._before[name]["HostConfig"].get("RestartPolicy") or {}
+        if policy.get("Name") in (None, "", "no"):
+            self._exits[name] = f"exited with code {code}, and had to be restarted"
+
     def find_broken(self, skipped: Collection[str] = ()) -> dict[str, str]:
         """Return container -> what is wrong with it now. `skipped` are those that are meant to be down."""
         self._run_ended.set()
         names = [name for name in self._before if name not in skipped]
         with self._engine.translate_errors("checking the containers' health"), self._make_pool() as pool:
             problems = dict(zip(names, pool.map(self._await_recovery, names), strict=True))
-        return {name: problem for name, problem in problems.items() if problem}
+        return self._exits | {name: problem for name, problem in problems.items() if problem}
 
     def _make_pool(self) -> ThreadPoolExecutor:
         return ThreadPoolExecutor(len(self._before) or 1, "health")
