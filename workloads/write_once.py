@@ -1,6 +1,6 @@
 """Write-once: each key is written once, and every key is read on every node at the end. It counts lost writes with only a register.
 
-Ops        add {"key", "value": n}, which is a write; read {"key", "value": null -> [n], or [] if the key is missing}
+Ops        add {"key", "value": n}, which is a write; read {"key", "value": null -> [n], [] if the key is missing, or [n, n] if doubled}
 Values     ints from 1; the key of n ends in n
 Load       writes of new keys; between them, reads of the key that was acknowledged last. For linearizability on several nodes, one
            thread per node does the reads, so that they go on while the writers wait
@@ -79,13 +79,15 @@ class WriteOnceWorkload(Workload):
         return client.write(key, op.value["value"], ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """Return the completion. A read's value becomes a set of at most one element."""
+        """Return the completion. A read's value becomes a set of at most one element, unless the client lists several copies."""
+        if op.f == "read" and isinstance(answer, list):
+            return Completion(OK, {"key": op.value["key"], "value": answer})
         if op.f == "read":
             return Completion(OK, {"key": op.value["key"], "value": [] if answer is None else [answer]})
         return Completion(OK, op.value)
 
     def judges(self) -> list[CheckerSpec]:
-        """Check for lost, stale and phantom values."""
+        """Check for lost, doubled, stale and phantom values."""
         return [CheckerSpec("set-full", {"mode": "keys"})]
 
     def requires(self) -> list[Require]:

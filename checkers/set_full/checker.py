@@ -16,7 +16,7 @@ from splitbrain.checkers import signatures
 from splitbrain.checkers.final_reads import find_final_reads, needs_final_reads
 from splitbrain.checkers.findings import unknown_without_real_time
 from splitbrain.checkers.models import load_model_table, weakest
-from splitbrain.checkers.set_full.classify import LOST, NEVER_READ, RESURRECTED, SEVERITY, STALE, Finding, classify_elements
+from splitbrain.checkers.set_full.classify import DUPLICATE, LOST, NEVER_READ, RESURRECTED, SEVERITY, STALE, Finding, classify_elements
 from splitbrain.checkers.set_full.convergence import judge_convergence
 from splitbrain.checkers.set_full.explanation import (
     NONLINEARIZABLE,
@@ -36,6 +36,7 @@ from splitbrain.harness.check.final_state import ON_SOME_NODES
 from splitbrain.harness.check.loss_windows import find_losses
 from splitbrain.harness.check.losses import Gap
 from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.doubled_writes import DOUBLES_COUNTED_EVENT
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, AtEnd, Reason, Verdict
@@ -142,6 +143,7 @@ class SetFull:
             facts.update({"seen": len(sweep.seen), "proved": len(sweep.seen | sweep.gone)})
             facts.update(dict.fromkeys(("elements", "known", "seen", "proved"), set_ops.prefiltered))
         verdict = self._build_verdict(history, findings, outcomes, facts, promises_linearizability(context.expected), context.expected)
+        verdict.facts.update(_list_doubled_writes(findings, context, is_fully_read=bool(facts["reads"]) and not unread.explain()))
         if undecided is None and (not_read := unread.explain() or unread_sets.explain()):
             undecided = Reason("no-final-read", "some acknowledged writes were not read at the end", not_read)
         if undecided and verdict.valid is not False:
@@ -191,6 +193,14 @@ class SetFull:
             reasons = [Reason("nothing-observed", "no read says anything about an added element, so nothing was observed")]
         valid = bool(totals["reads"] and totals["proved"])
         return Verdict(valid or "unknown", anomalies=anomalies, counts=counted, not_models=violated, facts=facts, reasons=reasons)
+
+
+def _list_doubled_writes(findings: list[_KeyFinding], context: CheckContext, is_fully_read: bool) -> dict[str, list[int]]:
+    """Return the fact `doubled_ops`: the invocations of a run's adds that were stored more than once. Omit it if none could be seen."""
+    duplicates = (entry.calls.adds.get(entry.finding.element) for entry in findings if entry.finding.type == DUPLICATE)
+    doubled = sorted(adds[0].call for adds in duplicates if adds)
+    could_count = is_fully_read and any(event.get("event") == DOUBLES_COUNTED_EVENT for event in context.events)
+    return {"doubled_ops": doubled} if context.is_run and (doubled or could_count) else {}
 
 
 def _get_sets(history: History) -> dict[Any, SetOperations]:

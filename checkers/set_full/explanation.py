@@ -93,6 +93,8 @@ def _format_message(history: History, set_ops: SetOperations, finding: Finding, 
         return f"{name} is in {_name_read(reads[0])}, but {_describe_phantom(set_ops, element, adds)}"
     if finding.type == DUPLICATE:
         times = sum(element == other for other in reads[0].elements)
+        if len(adds) == 1:
+            return f"{name} appears {times} times in {_name_read(reads[0])}, but was added only once (#{adds[0].call})"
         return f"{name} appears {times} times in {_name_read(reads[0])}, but a set holds each element once"
     if finding.type == RESURRECTED:
         remove = max(remove for remove in set_ops.removes[element] if remove.ret < reads[0].call)

@@ -72,6 +72,6 @@ def print_expectations(plan: Plan) -> None:
     notes = [] if plan.consistency else [cls.promises[0].says]
     if not plan.workload and cls.workloads[0] == "register":
         notes.append("the workload is register, which tests `cas`; --workload write-once counts lost writes")
-    elif not plan.workload and cls.workload_options:
+    elif not plan.workload and "register" in cls.workload_options:
         notes.append("the workload is write-once, which does not use `cas`; --workload register does")
     print_notices(f"note: {each}" for each in notes)

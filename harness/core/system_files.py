@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import ClassVar
 
 from splitbrain.harness.core.protocols.copies import DiskRequest
-from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.protocols.target import Access, Target
 
 LOADER = "splitbrain.targets.system_file:build_target_class"  # by name, since the harness imports no target
 
@@ -30,6 +31,9 @@ class FileTarget(Target):
     role_pause_s: ClassVar[float]
     disks: ClassVar[DiskRequest]
     is_on_copy = False
+
+    async def prepare_final_reads(self, accesses: Sequence[Access]) -> None:
+        """Fetch what the final reads on these nodes need, if that takes longer than one operation may."""
 
     def accept_run(self, workload: str, uses_entry_point: bool) -> None:
         """Take note of what the run will ask of the file. Raise UsageError if the file cannot do that."""

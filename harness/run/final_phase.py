@@ -11,12 +11,14 @@ from splitbrain.harness.check.final_wait import IN_SYNC, FinalWaitResult
 from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
 from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
 from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.doubled_writes import DOUBLES_COUNTED_EVENT, MayDoubleWrites
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.node_roles import list_controllers, list_data_nodes, list_serving_nodes
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.run.final_wait import FinalAnswers, Say, repeat_final_reads, wait_until_in_sync, wait_until_replicas_equal
 from splitbrain.harness.run.interpreter import Interpreter
@@ -109,6 +111,8 @@ class FinalPhase:
         async def run_reads(reads: gen.Generator, limit_s: float) -> None:
             await interpreter.run(gen.clients(reads), limit_s)
 
+        if isinstance(self._running.target, FileTarget):
+            await self._running.target.prepare_final_reads([self._running.access(node) for node in workload.context.nodes])
         extra_s = workload.estimate_final_s() if isinstance(workload, Workload) else 0.0
         await run_reads(final, scale_limit(FINAL_LIMIT_S + extra_s))
         if self._answers is not None and self._answers.find_disagreements():
@@ -118,6 +122,16 @@ class FinalPhase:
             self._add_wait(await repeat_final_reads(self._answers, run_reads, threads, left_s, self._is_patient))
         if self._wait is not None:
             self._events.emit("final-reads", msgspec.to_builtins(self._wait))
+        self._report_doubles_coverage()
+
+    def _report_doubles_coverage(self) -> None:
+        """Record whether the final reads would have shown a doubled write."""
+        target = self._running.target
+        reason = target.explain_unseen_doubles(self._workload.name) if isinstance(target, MayDoubleWrites) else None
+        if reason:
+            self._events.emit("untested", {"says": f"doubled writes could not be counted: {reason}"})
+        elif reason is not None:
+            self._events.emit(DOUBLES_COUNTED_EVENT, {})
 
     async def _await_in_sync(self, unrecovered: frozenset[str]) -> None:
         target = self._running.target

@@ -86,6 +86,12 @@ class Program(Target):
         """Ask for the primary once before the load, so that a malformed answer ends the run there."""
         await self.primaries(access.site)
 
+    def explain_unseen_doubles(self, workload: str) -> str | None:
+        """Return "" for a set, whose read lists each copy, and the reason for keys that are written once."""
+        if workload == "write-once":
+            return "a register holds one value; --workload set counts them, if `elements` returns each copy"
+        return "" if workload == "set" else None
+
     def explain_no_primary(self) -> NoPrimary | None:
         """Return why no primary can be named, or None if the program declares the request."""
         if PRIMARY in self.client_class().status_requests:

@@ -9,6 +9,8 @@ Log        the containers' output
     file.py, steps.py, placeholders.py   reading the file
     runner.py, web.py, commands.py       carrying out a step; replies.py classifies the answer
     client.py, acknowledgements.py       the operations of the load
+    items.py, listing.py, item_*.py      an application's items, by id and in a list; written_keys.py recognizes the run's own
+    sessions.py                          the login
     preflight.py, rehearsal.py           checking the file against the cluster
     housekeeping.py, key_log.py          set-up and clean-up
 """
@@ -38,10 +40,14 @@ from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target import Access, Site, Target, get_failover_time
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.scenarios.templates import HttpTemplate
 from splitbrain.targets.system_file.client import CasFileClient, FileClient
 from splitbrain.targets.system_file.commands import Command
 from splitbrain.targets.system_file.file import DOCS_PAGE, SystemFile, read_system_file
 from splitbrain.targets.system_file.housekeeping import Housekeeper
+from splitbrain.targets.system_file.items import Items
+from splitbrain.targets.system_file.listing import omit_cursor
+from splitbrain.targets.system_file.ports import EVERY_NODE, select_port
 from splitbrain.targets.system_file.preflight import check_nodes, is_member
 from splitbrain.targets.system_file.rehearsal import Rehearsal
 from splitbrain.targets.system_file.replies import MISSING, OK
@@ -65,10 +71,13 @@ class DescribedSystem(FileTarget):
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__(options)
         self._runner = Runner(self.file)
+        self._items = Items(self._runner)
         self._overwrites = False
         self._is_set_up = self._is_rehearsed = self._is_rejected = False  # the rehearsal has begun, passed, failed
 
     def accept_run(self, workload: str, uses_entry_point: bool) -> None:
+        if self.file.has_items and workload != WRITE_ONCE:
+            raise self.file.make_error(f"each `write` creates an item, so it cannot run the workload {workload}", "leave out --workload")
         if workload not in self.workloads:
             raise self.file.make_error(f"a system file cannot run the workload {workload}", f"use --workload {WRITE_ONCE} or {REGISTER}")
         if uses_entry_point and self.file.loads_by_command:
@@ -77,13 +86,30 @@ class DescribedSystem(FileTarget):
 
     @classmethod
     def recognise(cls, container: Container) -> Instance | None:
-        return Instance(cls.name) if is_member(cls.file, container) else None
+        if not is_member(cls.file, container):
+            return None
+        return Instance(cls.name, ports=_list_own_ports(cls.file, container), host_names=container.host_names)
 
     def client_class(self) -> type[FileClient]:
         return FileClient if self.file.cas is None else CasFileClient
 
     def client(self, access: Access) -> FileClient:
-        return self.client_class()(access, self._runner)
+        return self.client_class()(access, self._items)
+
+    async def prepare_final_reads(self, accesses: Sequence[Access]) -> None:
+        """Read the list on each of these nodes."""
+        timeout_s = scale_limit(STEP_TIMEOUT_S)
+        await self._items.prepare_final_reads([access._replace(timeout_s=max(access.timeout_s, timeout_s)) for access in accesses])
+
+    def explain_unseen_doubles(self, workload: str) -> str | None:
+        """Return why the final reads could not count doubled writes, "" if they could, or None if a write cannot be doubled."""
+        if self.file.listing is not None:
+            return self._items.explain_partial_list()
+        action = self.file.write.action
+        is_put = isinstance(action, HttpTemplate) and action.method == "PUT" and not self.file.reads_by_id
+        if is_put or self._overwrites:  # a second write replaces the first
+            return None
+        return f"{self.path.name} has no `list` step"
 
     def unpromised(self) -> Mapping[str, str]:
         reasons: dict[str, str] = {}
@@ -121,18 +147,23 @@ class DescribedSystem(FileTarget):
     async def preflight(self, site: Site) -> Sequence[str]:
         """Check the nodes, and warn if the run's data will stay."""
         await check_nodes(self.file, self._list_accesses(site))
+        if self.file.removes_by_id and self.file.listing is None and not self.is_on_copy:
+            return [f"{self.path.name} has no `list`, so `cleanup` leaves the items whose id was never answered"]
         if self.file.cleanup or self.is_on_copy:
             return []
         also = ", and what `setup` creates" if self.file.setup else ""
         return [f"{self.path.name} has no `cleanup`, so the run leaves its keys, which begin with {site.run_id or 'RUN_ID'}-{also}"]
 
     async def ready(self, access: Access) -> str | None:
-        step = self.file.ready or self.file.read
+        step = self.file.ready or self.file.read or self.file.listing
+        assert step is not None
         # Until the rehearsal, `read` may need `setup` or be wrong, and the rehearsal explains that better than a timeout.
         if self.file.ready is None and not self._is_rehearsed:
             return None
         try:
-            (await self._runner.perform(step, access, key=f"{access.site.run_id}-unwritten")).require(OK, MISSING)
+            known_id = next(iter(self._items.keys.ids.values()), None)  # only the server knows what an id looks like
+            values = {"key": f"{access.site.run_id}-unwritten", "id": known_id, "page": step.first_page, "offset": 0, "cursor": ""}
+            (await self._runner.perform(omit_cursor(step), access, **values)).require(OK, MISSING)
         except NotLeader:  # the harness then asks whether another node leads
             raise
         except (Definite, Indefinite) as error:
@@ -153,7 +184,7 @@ class DescribedSystem(FileTarget):
         """Run `setup`, and try every other step."""
         self._runner.begin(site.run_id)
         patience_s = min(max(MIN_PATIENCE_S, get_failover_time(self)), float(self.opt["ready_timeout"]) / 3)
-        rehearsal, self._is_set_up = Rehearsal(self._runner, self._list_accesses(site), patience_s), True
+        rehearsal, self._is_set_up = Rehearsal(self._items, self._list_accesses(site), patience_s), True
         self._runner.is_rehearsing = True
         try:
             await rehearsal.run(self._overwrites)
@@ -175,9 +206,13 @@ class DescribedSystem(FileTarget):
         log = self._runner.key_log
         if not self._is_set_up and log is not None and not log.is_found:
             raise NotImplementedError("`cleanup` removes single keys, and this user has no list of the run's keys")
-        removed = 0 if self._is_rejected else await Housekeeper(self._runner, self._list_accesses(site)).clean_up()
+        await self._items.stop_listing()
+        removed = 0 if self._is_rejected else await Housekeeper(self._items, self._list_accesses(site)).clean_up()
         if log is not None:
             log.delete()
+        unseen = self._items.keys.stored - self._items.keys.removed
+        if unseen and self.file.removes_by_id and not self.file.reads_by_id and self._items.explain_partial_list():
+            raise NotImplementedError(f"`list` does not show {len(unseen)} of the run's items")
         return removed
 
     def _list_accesses(self, site: Site) -> list[Access]:
@@ -189,14 +224,15 @@ def build_target_class(path: Path) -> type[DescribedSystem]:
     file = read_system_file(path.absolute())
     # Only a promise about the order of operations gives compare-and-set something to break.
     tests_cas = file.cas is not None and file.consistency not in ("", DEFAULT_MODEL)
-    other_ports = {f"port {step.port}": step.port for step in file.steps if step.port}
+    other_ports = {f"port {port}": port for step in file.steps for port in step.ports.values()}
+    workloads = (REGISTER, WRITE_ONCE) if tests_cas else (WRITE_ONCE, REGISTER)
     members: dict[str, Any] = {
         "file": file,
         "path": file.path,
         "name": re.sub(r"[^\w.-]+", "_", path.stem),
         "title": "a running system, described by a TOML file",
-        "workloads": (REGISTER, WRITE_ONCE) if tests_cas else (WRITE_ONCE, REGISTER),
-        "workload_options": {REGISTER: {"cas": True}} if file.cas else {},
+        "workloads": (WRITE_ONCE,) if file.has_items else workloads,
+        "workload_options": _choose_workload_options(file),
         "ports": {"client": file.port, **other_ports} if file.port else {},
         "rate": COMMAND_RATE if file.loads_by_command else HTTP_RATE,
         "role_pause_s": COMMAND_ROLE_PAUSE_S if file.primary and isinstance(file.primary.action, Command) else 0.0,
@@ -209,6 +245,23 @@ def build_target_class(path: Path) -> type[DescribedSystem]:
     if not file.cleanup:
         members["tidy"] = Target.tidy  # the harness recognises a target that removes nothing by this default method
     return type("DescribedSystem", (DescribedSystem,), members)
+
+
+def _choose_workload_options(file: SystemFile) -> dict[str, dict[str, Any]]:
+    if file.cas:
+        return {REGISTER: {"cas": True}}
+    if file.read is None and file.listing is not None and "key" not in file.listing.uses:  # each read would fetch the whole list
+        return {WRITE_ONCE: {"reads": 0.0}}
+    return {}
+
+
+def _list_own_ports(file: SystemFile, container: Container) -> dict[str, int]:
+    """Return the container's ports by name, or {} if all nodes have the same."""
+    tables = [file.ports, *(step.ports for step in file.steps)]
+    if all(pattern == EVERY_NODE for table in tables for pattern in table):
+        return {}
+    client, *others = (select_port(table, container.service, container.name) for table in tables)
+    return {"client": client or file.port, **{f"port {port}": port for port in others if port}}
 
 
 def _list_covered_effects(name: str) -> set[str]:

@@ -33,6 +33,11 @@ class UsualReplies:
         return self._parts is not None and not self._parts <= _list_parts(reply)
 
 
+def can_notice_errors(reply: Reply) -> bool:
+    """Return whether this acknowledgement has fields or a word that an error with the same status would lack."""
+    return reply.unit == "status" and bool(_list_parts(reply))
+
+
 def _list_parts(reply: Reply) -> set[str]:
     """Return the fields of a JSON object, or else the first word, such as OK."""
     if isinstance(reply.document, dict):

@@ -4,22 +4,14 @@ from __future__ import annotations
 
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.op import DOUBTFUL_REPLY
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, Result
 from splitbrain.harness.core.protocols.target import Access
-from splitbrain.harness.scenarios.templates import StepError
+from splitbrain.targets.system_file.items import Items
 from splitbrain.targets.system_file.replies import CONFLICT, MISSING, OK, to_number
-from splitbrain.targets.system_file.runner import Runner, StepResult
+from splitbrain.targets.system_file.runner import StepResult
 from splitbrain.targets.system_file.steps import Step
-
-
-class UnreadableReply(Indefinite):
-    """A read succeeded, but its value or version is not where the file says. That never counts as a missing key."""
-
-    def __init__(self, part: str, error: StepError, result: StepResult) -> None:
-        super().__init__(f"`read.{part}` {error}")
-        self.part, self.reply = part, result.reply
 
 
 class FileClient:
@@ -27,8 +19,9 @@ class FileClient:
 
     errors: ClassVar[ErrorTable] = ErrorTable(())
 
-    def __init__(self, access: Access, runner: Runner) -> None:
-        self.access, self._runner, self._file = access, runner, runner.file
+    def __init__(self, access: Access, items: Items) -> None:
+        self.access, self._items = access, items
+        self._runner, self._file = items.runner, items.runner.file
 
     async def open(self) -> None:
         """Do nothing: each step connects by itself."""
@@ -38,8 +31,7 @@ class FileClient:
 
     async def write(self, key: str, value: Any, ext: Ext = None) -> Result | None:
         """Write the key."""
-        result = await self._runner.perform(self._file.write, self.access, key=key, value=value)
-        result.require(OK)
+        result = await self._items.write(self.access, key, value)
         return self._report_doubt(self._file.write, result)
 
     def _report_doubt(self, step: Step, result: StepResult) -> Result | None:
@@ -47,18 +39,10 @@ class FileClient:
         reply = self._runner.review_acknowledgement(step, result)
         return Result(True, {DOUBTFUL_REPLY: reply}) if reply else None
 
-    async def read(self, key: str, ext: Ext = None) -> int | None:
-        """Return the key's value, or None if the reply is the one declared for a missing key."""
-        return self._extract_value(await self._runner.perform(self._file.read, self.access, key=key))
-
-    def _extract_value(self, result: StepResult) -> int | None:
-        result.require(OK, MISSING)
-        if result.outcome == MISSING:
-            return None
-        try:
-            return to_number(self._file.read.value.extract(result.reply, result.values))
-        except StepError as error:
-            raise UnreadableReply("value", error, result) from error
+    async def read(self, key: str, ext: Ext = None) -> int | list[int | None] | None:
+        """Return the key's value, None if it is missing, or a list if it is there more than once."""
+        values = await self._items.find(self.access, key)
+        return values if len(values) > 1 else next(iter(values), None)
 
 
 class CasFileClient(FileClient):
@@ -76,14 +60,13 @@ class CasFileClient(FileClient):
         assert self._file.cas is not None
         if "version" not in self._file.cas.uses:
             return {"old": old}
-        result = await self._runner.perform(self._file.read, self.access, key=key)
-        if self._extract_value(result) != old:
+        read = self._file.read
+        assert read is not None
+        result = await self._runner.perform(read, self.access, key=key)
+        result.require(OK, MISSING)
+        if result.outcome == MISSING or result.extract(read, "value", to_number) != old:
             return None
-        assert self._file.read.version is not None
-        try:
-            return {"old": old, "version": self._file.read.version.extract(result.reply, result.values)}
-        except StepError as error:
-            raise UnreadableReply("version", error, result) from error
+        return {"old": old, "version": result.extract(read, "version")}
 
     async def send_cas(self, key: str, new: int, condition: dict[str, Any]) -> bool | Result:
         """Send the conditional write, and return whether its comparison held."""

@@ -20,7 +20,9 @@ from splitbrain.harness.scenarios.file import MAX_FILE_BYTES
 from splitbrain.harness.scenarios.templates import HttpTemplate, StepError
 from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.targets.system_file.commands import Command
-from splitbrain.targets.system_file.steps import KINDS, PRIMARY, Step, check_keys, get_typed, read_port, read_step, read_texts
+from splitbrain.targets.system_file.item_defaults import add_defaults
+from splitbrain.targets.system_file.ports import EVERY_NODE, Ports, read_ports
+from splitbrain.targets.system_file.steps import KINDS, PRIMARY, Step, check_keys, get_typed, read_step, read_texts
 
 DOCS_PAGE = "docs/reference/system-files.md"
 SETTINGS = (
@@ -45,13 +47,13 @@ class SystemFile(NamedTuple):
 
     path: Path
     services: Sequence[str]
-    port: int
+    ports: Ports
     tls: Mapping[str, Path] | None
     consistency: str
     failover_s: float
     majority_outage_s: float | None
     write: Step
-    read: Step
+    read: Step | None
     cas: Step | None
     primary: Step | None
     ready: Step | None
@@ -61,17 +63,40 @@ class SystemFile(NamedTuple):
     unpromised: Sequence[str] = ()  # the faults that the system need not survive
     maintenance: Mapping[str, Step] = {}  # an operator's actions, by name
     snapshot_logs: SnapshotLogs | None = None
+    listing: Step | None = None  # the step `list`
+    login: Sequence[Step] = ()
+    tls_name: str = ""  # the server name of the TLS handshake
+
+    @property
+    def port(self) -> int:
+        """The port of the first node, or 0 if there is none."""
+        return next(iter(self.ports.values()), 0)
+
+    @property
+    def reads_by_id(self) -> bool:
+        """Whether `read` needs the id that the server has assigned."""
+        return self.read is not None and "id" in self.read.uses
+
+    @property
+    def removes_by_id(self) -> bool:
+        """Whether `cleanup` needs such ids."""
+        return any("id" in step.uses for step in self.cleanup)
+
+    @property
+    def has_items(self) -> bool:
+        """Whether each write creates an item, which is recognized by the key in it."""
+        return self.listing is not None or self.reads_by_id or (self.read is not None and "key" in self.read.finds)
 
     @property
     def steps(self) -> list[Step]:
         """All of its steps."""
-        single = filter(None, (self.write, self.read, self.cas, self.primary, self.ready))
-        return [*single, *self.setup, *self.cleanup, *self.maintenance.values()]
+        single = filter(None, (self.write, self.read, self.listing, self.cas, self.primary, self.ready))
+        return [*single, *self.login, *self.setup, *self.cleanup, *self.maintenance.values()]
 
     @property
     def loads_by_command(self) -> bool:
         """Whether some operation of the load is a command."""
-        return any(isinstance(step.action, Command) for step in (self.write, self.read, self.cas) if step)
+        return any(isinstance(step.action, Command) for step in (self.write, self.read or self.listing, self.cas) if step)
 
     def make_error(self, problem: str, hint: str) -> UsageError:
         """Return an error that names this file."""
@@ -83,24 +108,31 @@ def read_system_file(path: Path) -> SystemFile:
     table = _load_table(path)
     with _report_at(path.name):
         check_keys(table, [*KINDS, *SETTINGS])
+        for shared in ("headers", "env"):  # a mistake in these is not that of a step
+            read_texts(table, shared)
         steps = {name: _read_steps(path, table, name) for name in KINDS if name != "maintenance"}
-        for name in ("write", "read"):
-            if not steps[name]:
-                raise StepError(f"has no `{name}` step", f"a system file needs `write` and `read`: {DOCS_PAGE}")
+        for name, given in (("write", steps["write"]), ("read", steps["read"] or steps["list"])):
+            if not given:
+                raise StepError(f"has no `{name}` step", f"a system file needs `write`, and `read` or `list`: {DOCS_PAGE}")
+        write, read, listing = add_defaults(steps["write"][0], next(iter(steps["read"]), None), next(iter(steps["list"]), None))
+        ports = read_ports(table)
         failover_s = parse_seconds(table.get("failover_s", DEFAULT_FAILOVER_S), DEFAULT_FAILOVER_S, f"{path.name}: failover_s")
         if not failover_s:
             raise StepError("has failover_s = 0", "give the seconds that an election takes, or leave it out")
         outage = table.get("majority_outage_s")
         file = SystemFile(
             path=path,
-            services=_read_services(table),
-            port=read_port(table),
+            services=_read_services(table) or ([] if EVERY_NODE in ports else list(ports)),
+            ports=ports,
             tls=_read_tls(table, path.parent),
             consistency=_read_consistency(table),
             failover_s=failover_s if "failover_s" in table else AssumedSeconds(failover_s),
             majority_outage_s=None if outage is None else parse_seconds(outage, failover_s, f"{path.name}: majority_outage_s"),
-            write=steps["write"][0],
-            read=steps["read"][0],
+            write=write,
+            read=read,
+            listing=listing,
+            login=steps["login"],
+            tls_name=_read_tls_name(table),
             cas=next(iter(steps["cas"]), None),
             primary=next(iter(steps["primary"]), None),
             ready=next(iter(steps["ready"]), None),
@@ -114,6 +146,8 @@ def read_system_file(path: Path) -> SystemFile:
     for step in file.steps:
         with _report_at(f"{path.name}: `{step.name}`"):
             _check_fit(file, step)
+            _check_items(file, step)
+            _check_token(file, step)
     return file
 
 
@@ -140,23 +174,21 @@ def _load_table(path: Path) -> dict[str, Any]:
 def _read_steps(path: Path, table: Mapping[str, Any], name: str) -> list[Step]:
     if name not in table:
         return []
-    headers, env = read_texts(table, "headers"), read_texts(table, "env")
-    is_sequence = name in ("setup", "cleanup") and isinstance(table[name], list)
+    is_sequence = name in ("setup", "cleanup", "login") and isinstance(table[name], list)
     with _report_at(f"{path.name}: `{name}`"):
-        return [read_step(name, each, headers, env) for each in (table[name] if is_sequence else [table[name]])]
+        return [read_step(name, each, table) for each in (table[name] if is_sequence else [table[name]])]
 
 
 def _read_actions(path: Path, table: Mapping[str, Any]) -> dict[str, Step]:
     given, hint = table.get("maintenance", {}), "write maintenance.snapshot = 'POST /snapshot'"
     if not isinstance(given, dict) or given.keys() & {"http", "run"}:
         raise StepError("needs a name for each step of `maintenance`", hint)
-    headers, env = read_texts(table, "headers"), read_texts(table, "env")
     actions = {}
     for name, step in given.items():
         if not re.fullmatch(r"[\w-]+", name):
             raise StepError(f"has {name!r} in `maintenance`, but a name has only letters, digits, - and _", hint)
         with _report_at(f"{path.name}: `maintenance.{name}`"):
-            actions[name] = read_step("maintenance", step, headers, env)._replace(name=f"maintenance.{name}")
+            actions[name] = read_step("maintenance", step, table)._replace(name=f"maintenance.{name}")
     return actions
 
 
@@ -207,10 +239,18 @@ def _read_tls(table: Mapping[str, Any], folder: Path) -> dict[str, Path] | None:
     given = table.get("tls")
     if not isinstance(given, dict):
         return {} if get_typed(table, "tls", False) else None
-    check_keys(given, TLS_FILES)
+    check_keys(given, (*TLS_FILES, "name"))
     if "key" in given and "cert" not in given:
         raise StepError("has tls.key without tls.cert", 'add tls.cert = "client.pem"')
-    return {name: folder / get_typed(given, name, "") for name in given}
+    return {name: folder / get_typed(given, name, "") for name in given if name in TLS_FILES}
+
+
+def _read_tls_name(table: Mapping[str, Any]) -> str:
+    given = table.get("tls")
+    name: str = get_typed(given, "name", "") if isinstance(given, dict) else ""
+    if name and not re.fullmatch(r"[\w-]{1,63}(\.[\w-]{1,63})*", name):
+        raise StepError(f"has {name!r} for tls.name, which is no host name", 'write tls.name = "api.example"')
+    return name
 
 
 def _read_consistency(table: Mapping[str, Any]) -> str:
@@ -231,9 +271,36 @@ def _check_fit(file: SystemFile, step: Step) -> None:
             raise StepError("is an HTTP request, but the file has no `port`", "add the port inside the containers at the top: port = 8200")
     if step.on == PRIMARY and file.primary is None:
         raise StepError("is sent to the primary, but the file has no `primary` step", "add one, or remove `on`")
-    if step.name == "cleanup" and step.sends.isdisjoint({"key", "prefix", "run"}):
-        raise StepError("is not limited to the run's data", "name what it removes with {key}, {prefix} or {run}")
+    if step.name == "cleanup" and step.sends.isdisjoint({"key", "id", "prefix", "run"}):
+        raise StepError("is not limited to the run's data", "name what it removes with {key}, {id}, {prefix} or {run}")
     if step.name == "cas" and step.sends.isdisjoint({"old", "version"}):
         raise StepError("compares nothing", "use {old} for the expected value, or {version} for what read.version finds")
-    if "version" in step.uses and file.read.version is None:
+    if "version" in step.uses and (file.read is None or "version" not in file.read.finds):
         raise StepError("uses {version}, but `read` does not say where that is", 'add version = "JSON.PATH" to `read`')
+
+
+def _check_items(file: SystemFile, step: Step) -> None:
+    """Raise StepError if a step could not tell which write an answer belongs to."""
+    if step.name == "write" and "value" not in step.sends:
+        reads_value = any("value" in each.finds for each in (file.read, file.listing) if each)
+        if reads_value or not file.has_items:
+            raise StepError("does not use {value}", "put {value} where the value belongs")
+    if step.name == "read" and step.sends.isdisjoint({"key", "id"}):
+        raise StepError("does not use {key}", "put {key} where the key belongs, or {id} for an id that the server assigns")
+    if step.name == "read" and file.reads_by_id and "key" not in step.finds:
+        raise StepError("does not say which field of the item has {key}", 'add key = "JSON.PATH"')
+    if step.name == "cas" and file.has_items:
+        raise StepError("overwrites keys, but each `write` of this file creates an item", "remove `cas`")
+    if step.name == "cleanup" and "id" in step.uses and not (file.reads_by_id or file.listing):
+        raise StepError("uses {id}, but no step can check whose item has that id", "add `list`, or use {id} in `read`")
+    if "cursor" in step.uses and "next" not in step.finds:
+        raise StepError("uses {cursor}, but does not say where the answer has the next one", 'add next = "JSON.PATH"')
+    if "next" in step.finds and not step.uses.isdisjoint({"page", "offset"}):
+        raise StepError("has both `next` and a numbered page", "remove `next`, or {page} and {offset}")
+
+
+def _check_token(file: SystemFile, step: Step) -> None:
+    """Raise StepError if a step uses a token that no earlier step of `login` finds."""
+    earlier = file.login[: file.login.index(step)] if step.name == "login" else file.login
+    if "token" in step.uses and not any("token" in each.finds for each in earlier):
+        raise StepError("uses {token}, but `login` does not say where that is", 'add token = "JSON.PATH" to `login`')

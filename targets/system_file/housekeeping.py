@@ -2,23 +2,21 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.system_file.item_removal import ItemRemoval, remove_in_batches
+from splitbrain.targets.system_file.items import Items
 from splitbrain.targets.system_file.replies import MISSING, OK
-from splitbrain.targets.system_file.runner import Runner
 from splitbrain.targets.system_file.steps import ALL, Step
-
-PARALLEL_REMOVALS = 8
 
 
 class Housekeeper:
     """Creates and removes a run's data."""
 
-    def __init__(self, runner: Runner, accesses: Sequence[Access]) -> None:
-        self._runner, self._accesses = runner, accesses
+    def __init__(self, items: Items, accesses: Sequence[Access]) -> None:
+        self._items, self._runner, self._accesses = items, items.runner, accesses
         self._favourite = accesses[0]  # the node that took the last step
 
     async def run_step(self, step: Step, key: str = "") -> None:
@@ -44,21 +42,37 @@ class Housekeeper:
         """Run the steps of `cleanup`, first those for single keys. Return how many keys or other things they removed."""
         steps, log = self._runner.file.cleanup, self._runner.key_log
         keys = sorted(log.keys) if log else []
-        for start in range(0, len(keys), PARALLEL_REMOVALS):
-            removals = map(self._remove_key, keys[start : start + PARALLEL_REMOVALS])
-            if errors := [each for each in await asyncio.gather(*removals, return_exceptions=True) if each is not None]:
-                raise errors[0]
-        others = [step for step in steps if "key" not in step.uses]
+        removed = await self._remove_items() if self._runner.file.removes_by_id else len(keys)
+        await remove_in_batches(self._remove_key, keys)
+        others = [step for step in steps if not step.is_for_one_key]
         for step in others:
             await self.run_step(step)
-        return len(keys) + len(others)
+        return removed + len(others)
+
+    async def _remove_items(self) -> int:
+        """Remove the items by id through the first node that can, or with on = "all" through each."""
+        needs_every_node = any(step.on == ALL and "id" in step.uses for step in self._runner.file.cleanup)
+        removals = [ItemRemoval(self._items, access) for access in self._accesses]
+        for removal in removals:
+            try:
+                await removal.run()
+            except (Definite, Indefinite):
+                if needs_every_node or removal is removals[-1]:
+                    raise
+                continue
+            if not needs_every_node:
+                break
+        return sum(len(removal.removed) for removal in removals)
 
     async def _remove_key(self, key: str) -> None:
         for step in self._runner.file.cleanup:
-            if "key" in step.uses:
+            if "key" in step.uses and "id" not in step.uses:
                 await self.run_step(step, key)
         assert self._runner.key_log is not None
         self._runner.key_log.discard(key)
 
     async def _is_missing(self, key: str, access: Access) -> bool:
-        return (await self._runner.perform(self._runner.file.read, access, key=key)).outcome == MISSING
+        file = self._runner.file
+        if file.read is None or file.reads_by_id:
+            return not await self._items.is_shown(access, key)
+        return (await self._runner.perform(file.read, access, key=key)).outcome == MISSING

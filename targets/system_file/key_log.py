@@ -1,16 +1,18 @@
 """Remembers the keys that a run has sent, for a `cleanup` that removes them one by one.
 
 The list is a file in the user's state folder, so that `splitbrain heal` can finish the work of a run that was killed. It has a line `+KEY`
-before a key's first write, and `-KEY` after its removal.
+before a key's first write, `=KEY ID` once the server has assigned an id, and `-KEY` after its removal.
 """
 
 from __future__ import annotations
 
 import contextlib
+import json
 from pathlib import Path
 
 from splitbrain.harness.core.util.state_folder import is_private, list_state_folders
 from splitbrain.harness.store.files import read_regular_file
+from splitbrain.targets.system_file.replies import ItemId
 
 
 class KeyLog:
@@ -21,9 +23,14 @@ class KeyLog:
         lines = read_regular_file(self._path).decode(errors="replace").splitlines() if self._path else []
         self.is_found = bool(lines)
         self.keys: set[str] = set()
+        self.ids: dict[str, ItemId] = {}
         for line in lines:
             if line.startswith(f"+{run_id}-"):
                 self.keys.add(line[1:])
+            elif line.startswith("="):
+                key, _, text = line[1:].partition(" ")
+                with contextlib.suppress(ValueError):  # the run was killed within this line
+                    self.ids[key] = json.loads(text)
             else:
                 self.keys.discard(line[1:])
 
@@ -32,6 +39,11 @@ class KeyLog:
         if key not in self.keys:
             self.keys.add(key)
             self._append(f"+{key}")
+
+    def add_id(self, key: str, item_id: ItemId) -> None:
+        """Record the id that a key's item has got."""
+        self.ids[key] = item_id
+        self._append(f"={key} {json.dumps(item_id)}")
 
     def discard(self, key: str) -> None:
         """Record that a key is gone."""

@@ -17,10 +17,11 @@ from splitbrain.harness.scenarios.templates import StepError, get_field, list_pl
 
 EVERYWHERE = ("run", "prefix", "node", "address")
 OF_OPERATIONS = ("key", "value", "old", "version")
+OF_APPLICATIONS = ("id", "token", "page", "offset", "cursor")
 BASE64 = ".base64"
 KEY_HASHES = ("key.uuid", "key.number")
 NUMBER_LIMIT = 2**53  # JSON parsers round larger numbers
-_NAMES = "|".join(map(re.escape, EVERYWHERE + OF_OPERATIONS + KEY_HASHES))
+_NAMES = "|".join(map(re.escape, EVERYWHERE + OF_OPERATIONS + OF_APPLICATIONS + KEY_HASHES))
 _SHORT_FORM = re.compile(rf"(?<!\$)\{{((?:{_NAMES})(?:\.base64)?)\}}")  # ${key} belongs to a shell
 
 
@@ -31,6 +32,13 @@ def qualify(text: str) -> str:
     if "{op." in text:
         raise StepError("uses a placeholder that begins with op.", "remove that part of its name")
     return _SHORT_FORM.sub(r"{op.\1}", text)
+
+
+def keep_as_text(text: str, names: Collection[str]) -> str:
+    """Undo `qualify` for these names. Where it has no value, `{id}` is ordinary text, as in a GraphQL query."""
+    for name in names:
+        text = text.replace(f"{{op.{name}}}", f"{{{name}}}")
+    return text
 
 
 def list_names(text: str) -> set[str]:
@@ -53,6 +61,8 @@ def look_up(values: Mapping[str, Any], placeholder: str) -> Any:
     if placeholder.endswith(BASE64):
         return encode_base64(str(look_up(values, placeholder.removesuffix(BASE64))))
     root, _, name = placeholder.partition(".")
+    if root == "unique":
+        return values[root]
     if root == "env":
         return os.environ[name]
     if root == "answer":

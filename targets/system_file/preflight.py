@@ -13,6 +13,7 @@ from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.system_file.commands import NOT_FOUND_EXIT_CODES, Command, can_run_commands, run_command
 from splitbrain.targets.system_file.file import SystemFile
+from splitbrain.targets.system_file.ports import select_port
 from splitbrain.targets.system_file.runner import name_node
 
 LIST_MISSING_SCRIPT = 'for program; do command -v "$program" >/dev/null || printf "%s\\n" "$program"; done'
@@ -24,7 +25,7 @@ def is_member(file: SystemFile, container: Container) -> bool:
         return any(fnmatchcase(name, pattern) for pattern in file.services for name in (container.service, container.name))
     if find_entry_program(container):
         return False
-    return not file.port or file.port in container.ports
+    return not file.port or select_port(file.ports, container.service, container.name) in container.ports
 
 
 async def check_nodes(file: SystemFile, accesses: Sequence[Access]) -> None:
@@ -37,6 +38,10 @@ async def check_nodes(file: SystemFile, accesses: Sequence[Access]) -> None:
     if not any(node.instance for node in nodes):
         hint = "give the port inside the containers, not a published one; `splitbrain look` lists them"
         raise file.make_error(f"no container listens on port {file.port}", hint)
+    for access in accesses:
+        for ports in filter(None, [file.ports, *(step.ports for step in file.steps)]):
+            if access.node.instance and not select_port(ports, access.node.role, access.node.label):
+                raise file.make_error(f"`port` has no entry for {name_node(access)}", "add one, or leave that node out of `services`")
     step_by_program = {step.action.words[0]: step.name for step in reversed(file.steps) if isinstance(step.action, Command)}
     if step_by_program and can_run_commands(accesses[0].site):
         problems = await asyncio.gather(*(_find_missing_program(step_by_program, access) for access in accesses))

@@ -17,11 +17,15 @@ from typing import NamedTuple, TypeVar
 from splitbrain.harness.core.errors import Definite, Indefinite, NotLeader, UsageError
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.targets.system_file.client import CasFileClient, UnreadableReply
+from splitbrain.targets.system_file.acknowledgements import can_notice_errors
+from splitbrain.targets.system_file.client import CasFileClient
 from splitbrain.targets.system_file.commands import NOT_FOUND_EXIT_CODES
 from splitbrain.targets.system_file.housekeeping import Housekeeper
+from splitbrain.targets.system_file.item_rehearsal import WrongIds, check_item, check_list
+from splitbrain.targets.system_file.items import Items
 from splitbrain.targets.system_file.replies import OK
-from splitbrain.targets.system_file.runner import Runner, UndeclaredReply, name_node
+from splitbrain.targets.system_file.runner import UndeclaredReply, UnreadableReply, name_node
+from splitbrain.targets.system_file.sessions import LoginFailed
 from splitbrain.targets.system_file.steps import Step
 from splitbrain.targets.system_file.web import READ_REDIRECTS, REPEATING_REDIRECTS
 
@@ -41,10 +45,11 @@ class Written(NamedTuple):
 class Rehearsal:
     """One rehearsal. `patience_s` is how long an unexpected answer may last."""
 
-    def __init__(self, runner: Runner, accesses: Sequence[Access], patience_s: float) -> None:
-        self._runner, self._file, self._patience_s = runner, runner.file, scale_limit(patience_s)
-        self._clients = [CasFileClient(access, runner) for access in accesses]
-        self._housekeeper = Housekeeper(runner, accesses)
+    def __init__(self, items: Items, accesses: Sequence[Access], patience_s: float) -> None:
+        self._items, self._runner, self._file = items, items.runner, items.runner.file
+        self._patience_s = scale_limit(patience_s)
+        self._clients = [CasFileClient(access, items) for access in accesses]
+        self._housekeeper = Housekeeper(items, accesses)
         self.warning = ""
         self._numbers = itertools.count()
         self._has_data = self._is_cleanup_broken = False
@@ -54,6 +59,8 @@ class Rehearsal:
         if self._file.primary is not None:
             await self._insist("`primary`", self._check_primary)
         await self._set_up()
+        if self._file.login:
+            await self._insist("`login`", partial(self._runner.sessions.obtain, self._clients[0].access))
         written = await self._check_writes()
         for client in self._clients:
             await self._expect(client, f"{self._runner.run_id}-unwritten", None, "for a key that was never written")
@@ -64,9 +71,10 @@ class Rehearsal:
         if self._file.cleanup:
             await self._check_cleanup(written[0].key)
         # What `setup` made for this run is gone now, unless `cleanup` only removes keys.
-        if self._file.setup and any("key" not in step.uses for step in self._file.cleanup):
+        if self._file.setup and not all(step.is_for_one_key for step in self._file.cleanup):
             await self._set_up(only_own=True)
             await self._check_writes()
+        self._items.keys.stored.clear()  # the final reads do not ask for these keys
 
     async def abandon(self) -> str:
         """Remove what a failed rehearsal has written. Return what may be left, or ""."""
@@ -75,7 +83,9 @@ class Rehearsal:
         if self._file.cleanup and not self._is_cleanup_broken:
             with contextlib.suppress(Definite, Indefinite):
                 await self._housekeeper.clean_up()
-                return ""
+                # The mistake may also hide an item, or its id, from `cleanup`.
+                if not self._file.removes_by_id or self._items.keys.values.keys() <= self._items.keys.removed:
+                    return ""
         return f"test data with {self._runner.run_id} in its name may be left"
 
     async def _insist(self, subject: str, attempt: Callable[[], Awaitable[T]], hint: str = "") -> T:
@@ -94,8 +104,12 @@ class Rehearsal:
 
     def _explain(self, subject: str, error: Exception, hint: str) -> UsageError:
         if isinstance(error, UnreadableReply):
-            hint = f"""the answer was {error.reply.describe()}; set {error.part} = "JSON.PATH" or {error.part}.regex = '(...)' in `read`"""
-            return self._file.make_error(str(error), hint)
+            other_way = 'id.header = "Location"' if (error.step, error.part) == ("write", "id") else f"{error.part}.regex = '(...)'"
+            ways = f'{error.part} = "JSON.PATH"' + ("" if error.part == "items" else f" or {other_way}")
+            return self._file.make_error(str(error), f"the answer was {error.reply.describe()}; set {ways} in `{error.step}`")
+        if isinstance(error, LoginFailed):
+            usual_hint = "check its user and password; a step of `setup` that creates the user needs login = false"
+            return self._file.make_error(f"`login` {error.problem}", error.hint or usual_hint)
         if isinstance(error, Definite):
             hint = hint or 'if only the primary serves it, add on = "primary", or declare that answer as `not_leader`'
             return self._file.make_error(f"{subject} was refused: {error}", hint)
@@ -103,12 +117,15 @@ class Rehearsal:
             return self._file.make_error(f"{subject} got {error}", "check `port` and `tls`, and that the cluster is healthy")
         if error.reply.code in READ_REDIRECTS:
             hint = 'this redirect cannot be followed to a node; correct the path, or add on = "primary" to the step'
-            if error.reply.code in REPEATING_REDIRECTS:  # any other may follow a write that took effect
+            if self._file.listing is not None:
+                hint = "use the path to which it leads, or declare it as `ok` if it follows a success; a write is never sent twice"
+            elif error.reply.code in REPEATING_REDIRECTS:  # any other may follow a write that took effect
                 hint += f", or fail = {error.reply.code} to a write"
         elif error.reply.code in NOT_FOUND_EXIT_CODES:
             hint = "install that program in the image, or correct the step"
         elif error.reply.code in (401, 403):
-            hint = 'check the login: headers.NAME = "{env.VARIABLE}"'
+            header = 'headers.Authorization = "Bearer {token}"' if self._file.login else 'headers.NAME = "{env.VARIABLE}"'
+            hint = f"check the login: {header}"
         hint = hint or "correct the step, or declare that answer: as `ok`, or as `fail` if it proves that nothing was done"
         return self._file.make_error(f"{subject} got {error}, which is not one of its declared answers", hint)
 
@@ -146,9 +163,10 @@ class Rehearsal:
         number = next(self._numbers)
         written = Written(f"{self._runner.run_id}-t{number}", FIRST_VALUE + 10 * number, client)
         self._has_data = True
-        result = await self._runner.perform(self._file.write, client.access, key=written.key, value=written.value)
-        result.require(OK)
+        result = await self._items.write(client.access, written.key, written.value)
         self._runner.review_acknowledgement(self._file.write, result)
+        if can_notice_errors(result.reply) or "id" in self._file.write.finds:
+            return written
         # A healthy cluster cannot show whether errors come with the same code, as those of redis-cli and rqlite do.
         if result.reply.output.strip() and any(each.is_bare for each in self._file.write.outcomes[OK]):
             self.warning = (
@@ -173,15 +191,27 @@ class Rehearsal:
 
     async def _check_writes(self) -> list[Written]:
         written = await self._insist("`write`", self._write_through_each)
+        for client in self._clients:  # the next session must see the same data, or a new login would seem to lose it
+            self._runner.sessions.discard(client.access, time.monotonic())
         for each in written:
             for client in sorted(self._clients, key=lambda client: client is not each.client):
+                await self._check_item(client.access, each.key)
                 await self._expect(client, each.key, each.value, f"after {each.value} was written on {name_node(each.client.access)}")
         return written
 
+    async def _check_item(self, access: Access, key: str) -> None:
+        await self._insist(f"`read` on {name_node(access)}", partial(check_item, self._items, access, key))
+        try:
+            await self._insist(f"`list` on {name_node(access)}", partial(check_list, self._items, access, key), "correct the step")
+        except WrongIds:
+            self._is_cleanup_broken = not self._file.reads_by_id  # otherwise each id is read before its removal
+            raise
+
     async def _expect(self, client: CasFileClient, key: str, expected: int | None, when: str, hint: str = "") -> None:
         """Wait until a read returns the expected value. `when` completes the sentence of the error."""
-        subject = f"`read` on {name_node(client.access)}"
-        missing_hint = "declare that answer as `missing` in `read`"
+        step = "`read`" if self._file.read else "`list`"
+        subject = f"{step} on {name_node(client.access)}"
+        missing_hint = f"declare that answer as `missing` in {step}"
         usual_hint = "check that `write` and `read` use the same key, that `value` finds the value, and that the nodes replicate"
 
         async def read() -> None:
@@ -197,7 +227,7 @@ class Rehearsal:
 
         await self._insist(f"{subject}, {when},", read, missing_hint if expected is None else "")
 
-    async def _read_or_ask_leader(self, client: CasFileClient, key: str) -> int | None:
+    async def _read_or_ask_leader(self, client: CasFileClient, key: str) -> object:
         """Read a key with this client or, if its node is a follower that refuses, with the first that is served."""
         try:
             return await client.read(key)
@@ -234,10 +264,10 @@ class Rehearsal:
 
         async def check_gone(client: CasFileClient) -> None:
             try:
-                found = await client.read(key)
+                is_left = await self._items.is_shown(client.access, key)
             except (Definite, UndeclaredReply, UnreadableReply):  # the key's table may be gone too
                 return
-            if found is not None:
+            if is_left:
                 raise self._file.make_error(f"`cleanup` succeeds, but {name_node(client.access)} still has the key {key}", hint)
 
         try:

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import Any, NamedTuple
+from urllib.parse import unquote
 
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.util.formatting import escape_line, shorten
@@ -17,7 +18,9 @@ from splitbrain.targets.system_file.placeholders import follow_path, look_up
 
 OK, FAIL, MISSING, CONFLICT, UNDECLARED = "ok", "fail", "missing", "conflict", ""
 NOT_LEADER = "not_leader"  # a refusal, like FAIL
+EXPIRED = "expired"  # `login` declares it for the answers to all other steps
 MAX_QUOTED_CHARS = 140
+ItemId = int | str
 
 
 @dataclass
@@ -34,7 +37,7 @@ class Reply:
     def document(self) -> Any:
         """The output as JSON, or as text if it is not JSON."""
         try:
-            return json.loads(self.output)
+            return json.loads(self.output.removeprefix("\N{BYTE ORDER MARK}"))
         except (ValueError, RecursionError):
             return self.output
 
@@ -144,6 +147,22 @@ class Extractor(NamedTuple):
             except ValueError as error:
                 raise StepError(f"finds {shorten_value(found)}, which is not text in base64") from error
         return found
+
+
+def to_item_reply(entry: Any, page: Reply) -> Reply:
+    """Return one entry of a list as a reply of its own, in which an `Extractor` can search."""
+    return Reply(page.unit, page.code, _to_text(entry))
+
+
+def to_id(found: Any) -> ItemId:
+    """Return an item's id, which for a URL is the end of its path. Raise StepError for one that could name the whole collection."""
+    if type(found) is int:
+        return found
+    if isinstance(found, str) and re.match(r"/|https?://", found):
+        found = unquote(re.split(r"[?#]", found)[0].rstrip("/").rpartition("/")[2])
+    if not isinstance(found, str) or not found.strip(". ") or not found.isprintable():
+        raise StepError(f"finds {shorten_value(found)}, which is not an id")
+    return found
 
 
 def to_number(found: Any) -> int:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import ssl
+import uuid
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -17,17 +19,22 @@ from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.harness.core.role_poll import extend_role_timeout, note_role_answer
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.scenarios.steps import SECRET_HEADER, create_tls_context
-from splitbrain.harness.scenarios.templates import HttpTemplate
+from splitbrain.harness.scenarios.templates import HttpTemplate, StepError
 from splitbrain.targets.system_file.acknowledgements import UsualReplies
 from splitbrain.targets.system_file.commands import FOREIGN_EXIT_CODES, Command, run_command
 from splitbrain.targets.system_file.file import SystemFile
 from splitbrain.targets.system_file.key_log import KeyLog
 from splitbrain.targets.system_file.placeholders import encode_base64, look_up
+from splitbrain.targets.system_file.ports import select_port
 from splitbrain.targets.system_file.replies import FAIL, NOT_LEADER, OK, UNDECLARED, Reply, classify
+from splitbrain.targets.system_file.sessions import LoginFailed, Session, Sessions, is_session_refused
 from splitbrain.targets.system_file.steps import PRIMARY, Step
 from splitbrain.targets.system_file.web import fill_request, redirect_request, send_request
 
 MAX_REDIRECTS = 3
+SESSION_ATTEMPTS = 3  # with the node's session, the latest of any node, and a new one
+WRITING_STEPS = ("write", "cas")
+_PASSWORD_FIELD = re.compile(r"""(?i)(?:pass|pwd|secret)\w*(?:"\s*:\s*"([^"{]+)"|\]?=([^&{]+))""")  # in JSON or in a form
 HTTP_ROLE_TIMEOUT_S, COMMAND_ROLE_TIMEOUT_S = 0.5, 1.2  # a paused node must not use up the 2 s in which a run wants all answers
 
 
@@ -47,6 +54,21 @@ class StepResult(NamedTuple):
         if self.outcome == FAIL:
             raise Definite(self.reply.describe())
         raise UndeclaredReply(self.reply)
+
+    def extract(self, step: Step, part: str, convert: Callable[[Any], Any] = lambda found: found) -> Any:
+        """Return a part of the reply, such as its value. Raise UnreadableReply if it is not where the step says."""
+        try:
+            return convert(step.finds[part].extract(self.reply, self.values))
+        except StepError as error:
+            raise UnreadableReply(step.name, part, error, self.reply) from error
+
+
+class UnreadableReply(Indefinite):
+    """A step succeeded, but a part of its answer is not where the file says. That never counts as a missing key."""
+
+    def __init__(self, step: str, part: str, error: StepError, reply: Reply) -> None:
+        super().__init__(f"`{step}.{part}` {error}")
+        self.step, self.part, self.reply = step, part, reply
 
 
 class UndeclaredReply(Indefinite):
@@ -70,16 +92,17 @@ class Runner:
         self._usual_replies: dict[str, UsualReplies] = defaultdict(UsualReplies)  # by step
         _register_variables(file)
         self._tls = _load_tls(file)
+        self.sessions = Sessions(self._log_in)
 
     def begin(self, run_id: str) -> None:
         """Name the run whose data the next steps write or remove."""
         self.run_id = run_id
-        if any("key" in step.uses for step in self.file.cleanup):
+        if any(step.is_for_one_key for step in self.file.cleanup):
             self.key_log = KeyLog(run_id)
 
     async def perform(self, step: Step, access: Access, **given: Any) -> StepResult:
         """Carry out a step with the given values of its placeholders. Raise Indefinite if there is no reply."""
-        if self.key_log is not None and step.name in ("write", "cas"):
+        if self.key_log is not None and step.name in WRITING_STEPS:
             self.key_log.add(given["key"])
         # Behind --via, the entry point chooses the node.
         if step.on != PRIMARY or get_entry_point(access.options) is not None:
@@ -116,7 +139,7 @@ class Runner:
         async def claims(node: Node) -> bool:
             try:
                 result = await self._perform_here(step, access._replace(node=node, timeout_s=timeout_s), {})
-            except Indefinite:
+            except (Indefinite, LoginFailed):
                 note_role_answer(node.name, False)
                 return False
             note_role_answer(node.name, result.reply.code not in FOREIGN_EXIT_CODES)
@@ -142,26 +165,65 @@ class Runner:
         return access.node if access.node in primaries else primaries[0]
 
     async def _perform_here(self, step: Step, access: Access, given: Mapping[str, Any]) -> StepResult:
+        if not step.needs_login:
+            return await self._send(step, access, given, Session())
+        # A write is never sent twice, not even after a refusal. Otherwise a doubled write might be Splitbrain's own.
+        for _ in range(1 if step.name in WRITING_STEPS else SESSION_ATTEMPTS):
+            session = await self.sessions.obtain(access)
+            result = await self._send(step, access, given, session)
+            if not any(is_session_refused(login, *result) for login in self.file.login):
+                return result
+            self.sessions.discard(access, session.began)
+        # A redirect to the login page may have the status of a success.
+        return result if result.outcome == FAIL else result._replace(outcome=UNDECLARED)
+
+    async def _log_in(self, access: Access) -> Session:
+        session, given = Session(), {"unique": f"{self.run_id or access.site.run_id}-{uuid.uuid4().hex[:8]}"}
+        for step in self.file.login:
+            try:
+                result = await self._send(step._replace(outcomes={OK: step.outcomes[OK]}), access, given, session)
+            except Indefinite as error:
+                raise LoginFailed(f"got {error}", "check `port` and `tls`, and that the application is healthy") from error
+            session.take_reply(step, *result)
+        if not session.token and not session.cookies:
+            raise LoginFailed("gets no cookie, and has no `token`", 'add token = "JSON.PATH", and headers.Authorization = "Bearer {token}"')
+        return session
+
+    async def _send(self, step: Step, access: Access, given: Mapping[str, Any], session: Session) -> StepResult:
         run_id = self.run_id or access.site.run_id
-        values = {**given, "run": run_id, "prefix": f"{run_id}-", "node": name_node(access)}
+        values = {**given, "run": run_id, "prefix": f"{run_id}-", "node": name_node(access), "token": session.token}
         if "address" in step.uses:
             values["address"] = access.site.address(access.node)
         if isinstance(step.action, HttpTemplate):
-            return await self._request(step, step.action, access, values)
+            return await self._request(step, step.action, access, values, session)
         reply = await run_command(step.action, access, partial(look_up, values))
         return StepResult(classify(step.outcomes, reply, values), reply, values)
 
-    async def _request(self, step: Step, template: HttpTemplate, access: Access, values: Mapping[str, Any]) -> StepResult:
-        port = step.port or access.node.port("client", self.file.port)
-        request = fill_request(template, access.node, port, partial(look_up, values), self.file.path.parent)
-        # A question about a node itself must not be answered by the leader.
-        redirects_left = 0 if step.name in ("primary", "ready") else MAX_REDIRECTS
+    async def _request(self, step: Step, template: HttpTemplate, access: Access, values: Mapping[str, Any], session: Session) -> StepResult:
+        get_port = partial(self._get_port, step)
+        request = fill_request(template, access.node, get_port(access.node), partial(look_up, values), self.file.path.parent)
+        request = request._replace(headers=session.add_cookies(request.headers))
+        uses_tls = self.file.tls is not None if step.tls is None else step.tls
+        redirects_left = MAX_REDIRECTS if self._may_follow_redirects(step) else 0
         while True:
-            reply = await send_request(request, access, self._tls)
-            outcome = classify(step.outcomes, reply, values)
-            if outcome != UNDECLARED or not redirects_left or (redirected := redirect_request(request, reply, access)) is None:
-                return StepResult(outcome, reply, values)
+            reply = await send_request(request, access, self._tls if uses_tls else None, self.file.tls_name)
+            result = StepResult(classify(step.outcomes, reply, values), reply, values)
+            if result.outcome != UNDECLARED or not redirects_left:
+                return result
+            if step.needs_login and any(is_session_refused(login, *result) for login in self.file.login):
+                return result
+            if (redirected := redirect_request(request, reply, access, get_port)) is None:
+                return result
             request, redirects_left = redirected, redirects_left - 1
+
+    def _may_follow_redirects(self, step: Step) -> bool:
+        if step.name in ("primary", "ready"):  # a question about a node itself must not be answered by the leader
+            return False
+        return step.name != "write" or self.file.listing is None  # where doubled writes are counted, each is sent exactly once
+
+    def _get_port(self, step: Step, node: Node) -> int:
+        usual = select_port(self.file.ports, node.role, node.label) or self.file.port
+        return select_port(step.ports, node.role, node.label) or node.port("client", usual)
 
 
 def name_node(access: Access) -> str:
@@ -177,16 +239,18 @@ def _register_variables(file: SystemFile) -> None:
         if isinstance(step.action, HttpTemplate):
             logins = (text for name, text in step.action.headers.items() if SECRET_HEADER.search(name) and "{" not in text)
             register_secrets(text.rpartition(" ")[2] for text in logins)
+            if step.name == "login":
+                register_secrets(in_json or in_form for in_json, in_form in _PASSWORD_FIELD.findall(step.action.body))
         for name in sorted(each.removeprefix("env.") for each in step.uses if each.startswith("env.")):
             if name not in os.environ:
                 raise file.make_error(f"`{step.name}` needs the environment variable {name}, which is not set", f"export {name}=...")
             register_secrets([os.environ[name], encode_base64(os.environ[name])])
 
 
-def _load_tls(file: SystemFile) -> ssl.SSLContext | None:
-    if file.tls is None:
-        return None
+def _load_tls(file: SystemFile) -> ssl.SSLContext:
     context = create_tls_context()
+    if file.tls is None:
+        return context
     try:
         if "ca" in file.tls:
             context.load_verify_locations(file.tls["ca"])

@@ -9,14 +9,16 @@ from typing import Any, NamedTuple
 from splitbrain.harness.scenarios.rules import suggest
 from splitbrain.harness.scenarios.templates import METHODS, HttpTemplate, StepError, fill_text, parse_step, shorten_value
 from splitbrain.targets.system_file.commands import FOREIGN_EXIT_CODES, Command, check_command, split_command
-from splitbrain.targets.system_file.placeholders import check_names, list_names, qualify
-from splitbrain.targets.system_file.replies import CONFLICT, FAIL, MISSING, NOT_LEADER, OK, Extractor, Pattern
+from splitbrain.targets.system_file.placeholders import OF_APPLICATIONS, check_names, keep_as_text, list_names, qualify
+from splitbrain.targets.system_file.ports import Ports, read_ports
+from splitbrain.targets.system_file.replies import CONFLICT, EXPIRED, FAIL, MISSING, NOT_LEADER, OK, Extractor, Pattern
 
 OWN, PRIMARY, ALL = "own", "primary", "all"  # values of `on`
 # Servers and programs give these codes for any error, also for a timeout after which the write takes effect.
 GENERAL_ERRORS = {"status": (408, 500, 502, 504), "exit": (1,)}
 EXAMPLE_CODES = {"status": {OK: 200, MISSING: 404, CONFLICT: 409}, "exit": {OK: 0, MISSING: 2, CONFLICT: 3}}
 MEANINGS = {OK: "a success", MISSING: "a key that was never written", CONFLICT: "a failed comparison"}
+PARTS = ("value", "version", "id", "key", "items", "next", "token")  # what a step can find in its answer
 TYPE_NAMES = {str: "a string", int: "a whole number", bool: "true or false", dict: "a table", list: "a list"}
 
 
@@ -37,19 +39,31 @@ class Kind(NamedTuple):
 
 
 KINDS = {
-    "write": Kind((OK,), (FAIL, NOT_LEADER), ("key", "value"), places=(OWN, PRIMARY)),
-    "read": Kind((OK, MISSING), (FAIL, NOT_LEADER, "value", "version"), ("key",), places=(OWN, PRIMARY)),
+    "write": Kind((OK,), (FAIL, NOT_LEADER, "id"), ("key",), ("value",), (OWN, PRIMARY)),
+    "read": Kind((OK, MISSING), (FAIL, NOT_LEADER, "value", "version", "key"), (), ("key", "id"), (OWN, PRIMARY)),
+    "list": Kind(
+        optional=(OK, MISSING, "items", "key", "value", "id", "next", "first_page"),
+        allows=("key", "page", "offset", "cursor"),
+        places=(OWN, PRIMARY),
+    ),
+    "login": Kind(optional=(OK, EXPIRED, "token"), allows=("unique",)),
     "cas": Kind((OK, CONFLICT), (FAIL, NOT_LEADER), ("key", "value"), ("old", "version"), (OWN, PRIMARY)),
     "primary": Kind((OK,)),
     "ready": Kind(optional=(OK,)),
     "maintenance": Kind(optional=(OK, FAIL)),
     "setup": Kind(optional=(OK,), places=("any", PRIMARY, ALL)),
-    "cleanup": Kind(optional=(OK,), allows=("key",), places=("any", PRIMARY, ALL)),
+    "cleanup": Kind(optional=(OK,), allows=("key", "id"), places=("any", PRIMARY, ALL)),
 }
 
 
 class Step(NamedTuple):
-    """A step. `sends` has the placeholders of its own request or command, and `uses` all of them. `port` is 0 for the file's own."""
+    """A step.
+
+    sends        the placeholders of its own request or command; `uses` has all of them
+    ports, tls   empty and None for those of the file
+    finds        where its answer has each of PARTS
+    needs_login  it is sent with the session that `login` gives
+    """
 
     name: str
     action: HttpTemplate | Command
@@ -57,34 +71,64 @@ class Step(NamedTuple):
     sends: frozenset[str]
     uses: frozenset[str]
     on: str
-    port: int
-    value: Extractor
-    version: Extractor | None
+    ports: Ports
+    tls: bool | None
+    finds: Mapping[str, Extractor]
+    needs_login: bool
+    first_page: int
+
+    @property
+    def is_for_one_key(self) -> bool:
+        """Whether it names one key or its item."""
+        return not self.uses.isdisjoint({"key", "id"})
 
 
-def read_step(name: str, given: Any, headers: Mapping[str, str], env: Mapping[str, str]) -> Step:
-    """Read a step, with the file's `headers` and `env`. Raise StepError for a mistake."""
+def read_step(name: str, given: Any, file: Mapping[str, Any]) -> Step:
+    """Read a step of the file, whose `headers` and `env` it gets. Raise StepError for a mistake."""
     kind, table = KINDS[name], _expand_string(given)
     if ("http" in table) == ("run" in table):
         raise StepError("needs either `http` or `run`", f"write {name}.http = 'GET /path', or {name}.run = 'CLIENT ARGUMENTS'")
-    own_keys = ("http", "port") if "http" in table else ("run", "stdin", "env")
-    check_keys(table, [*own_keys, *kind.required, *kind.optional, "on"])
-    action = _read_request(table) if "http" in table else _read_command(table)
+    own_keys = ("http", "port", "tls") if "http" in table else ("run", "stdin", "env")
+    check_keys(table, [*own_keys, *kind.required, *kind.optional, "on", "login"])
+    allowed = (*kind.needs, *kind.allows, *(["token"] if "login" in file else []))
+    literal = _list_literal_names(table, allowed, file)
+    action = _read_request(table, literal) if "http" in table else _read_command(table, literal)
     sends = _collect_names(action)
-    if isinstance(action, Command):
-        action = action._replace(env={**env, **action.env})
-    else:
-        action = action._replace(headers={header.title(): text for header, text in headers.items()} | action.headers)
+    needs_login = get_typed(table, "login", True) and "login" in file and name != "login"
+    action = _add_shared(action, file, omits_token="login" in file and not needs_login)
     outcomes = _read_outcomes(name, table, "status" if "http" in table else "exit")
-    value = _read_extractor(table, "value") if "value" in table else Extractor()
-    version = _read_extractor(table, "version") if "version" in table else None
-    uses = _collect_names([action, value, version]) | {each for each in _collect_names(outcomes) if not each.startswith("answer.")}
-    check_names(uses, kind.needs + kind.allows)
+    finds = {part: _read_extractor(table, part) for part in PARTS if part in table}
+    uses = _collect_names([action, finds]) | {each for each in _collect_names(outcomes) if not each.startswith("answer.")}
+    if "token" in uses and not needs_login and name != "login":
+        raise StepError("uses {token} without a login", """add login = { http = 'POST /login BODY', token = "JSON.PATH" } to the file""")
+    check_names(uses, allowed)
     if unused := [each for each in kind.needs if each not in sends]:
         raise StepError(f"does not use {{{unused[0]}}}", f"put {{{unused[0]}}} where the {unused[0]} belongs")
     if (on := table.get("on", kind.places[0])) not in kind.places:
         raise StepError(f"has on = {shorten_value(on)}", f"available: {', '.join(kind.places)}")
-    return Step(name, action, outcomes, sends, uses, on, read_port(table), value, version)
+    tls = get_typed(table, "tls", False) if "tls" in table else None
+    return Step(name, action, outcomes, sends, uses, on, read_ports(table), tls, finds, needs_login, get_typed(table, "first_page", 1))
+
+
+def _list_literal_names(table: Mapping[str, Any], allowed: Collection[str], file: Mapping[str, Any]) -> set[str]:
+    """Return the names that are no placeholders in this step's body or command, such as `{id}` in a GraphQL query."""
+    names = set(OF_APPLICATIONS).difference(allowed)
+    is_by_key = re.search(r"\{(key|prefix|run)\b", str(table.get("http", table)))
+    write = file.get("write")
+    declares_ids = "list" in file or (isinstance(write, dict) and "id" in write)
+    if is_by_key and not declares_ids:
+        names.add("id")
+    return names
+
+
+def _add_shared(action: HttpTemplate | Command, file: Mapping[str, Any], omits_token: bool) -> HttpTemplate | Command:
+    """Return the action with the file's headers or variables."""
+    shared = read_texts(file, "env" if isinstance(action, Command) else "headers")
+    if omits_token:
+        shared = {name: text for name, text in shared.items() if "token" not in list_names(text)}
+    if isinstance(action, Command):
+        return action._replace(env={**shared, **action.env})
+    return action._replace(headers={header.title(): text for header, text in shared.items()} | action.headers)
 
 
 def check_keys(table: Mapping[str, Any], known: Collection[str]) -> None:
@@ -100,15 +144,6 @@ def get_typed(table: Mapping[str, Any], key: str, default: Any) -> Any:
     if type(value) is not type(default):
         raise StepError(f"needs {TYPE_NAMES[type(default)]} for `{key}`")
     return value
-
-
-def read_port(table: Mapping[str, Any]) -> int:
-    """Return a table's `port`, or 0 if it has none."""
-    if "port" not in table:
-        return 0
-    if (port := _to_integer(table["port"])) is None or port not in range(1, 65536):
-        raise StepError(f"has port = {shorten_value(table['port'])}", "give the port inside the containers, such as port = 8200")
-    return port
 
 
 def read_texts(table: Mapping[str, Any], key: str) -> dict[str, str]:
@@ -133,7 +168,7 @@ def _expand_string(given: Any) -> Mapping[str, Any]:
     return {"http" if given.strip().partition(" ")[0] in METHODS else "run": given}
 
 
-def _read_request(table: Mapping[str, Any]) -> HttpTemplate:
+def _read_request(table: Mapping[str, Any], literal: Collection[str]) -> HttpTemplate:
     text = qualify(get_typed(table, "http", ""))
     if not re.match(rf"\s*({'|'.join(METHODS)})\s+/", text, re.IGNORECASE):
         hint = "write 'GET /path', without a host: each node gets the request, on the file's `port`"
@@ -144,14 +179,15 @@ def _read_request(table: Mapping[str, Any]) -> HttpTemplate:
     assert isinstance(template, HttpTemplate)
     if template.method == "GET" and template.body and not template.is_json:
         raise StepError("has a space in its path, so the rest would be sent as a body", "write %20 for each space")
-    return template
+    return template._replace(body=keep_as_text(template.body, literal))
 
 
-def _read_command(table: Mapping[str, Any]) -> Command:
+def _read_command(table: Mapping[str, Any], literal: Collection[str]) -> Command:
     words = split_command(table["run"]) if isinstance(table["run"], str) else table["run"]
     if not isinstance(words, list) or not all(type(word) in (str, int) for word in words):
         raise StepError("needs a string or a list of words for `run`")
-    command = Command([qualify(str(word)) for word in words], qualify(get_typed(table, "stdin", "")), read_texts(table, "env"))
+    stdin = keep_as_text(qualify(get_typed(table, "stdin", "")), literal)
+    command = Command([keep_as_text(qualify(str(word)), literal) for word in words], stdin, read_texts(table, "env"))
     check_command(command)
     return command
 
@@ -167,7 +203,7 @@ def _collect_names(part: Any) -> frozenset[str]:
 
 def _read_outcomes(name: str, table: Mapping[str, Any], unit: str) -> dict[str, list[Pattern]]:
     outcomes: dict[str, list[Pattern]] = {}
-    for outcome in (OK, FAIL, NOT_LEADER, MISSING, CONFLICT):
+    for outcome in (OK, FAIL, NOT_LEADER, MISSING, CONFLICT, EXPIRED):
         given = table.get(outcome, [])
         patterns = [_read_pattern(outcome, each, unit) for each in (given if isinstance(given, list) else [given])]
         if not patterns and outcome in KINDS[name].required:

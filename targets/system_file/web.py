@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import re
 import ssl
-from collections.abc import Mapping
+import zlib
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urljoin, urlsplit
@@ -47,14 +48,15 @@ def fill_request(template: HttpTemplate, node: Node, port: int, lookup: Lookup, 
     return Request(node, port, template.method, path, headers, body.content)
 
 
-async def send_request(request: Request, access: Access, tls: ssl.SSLContext | None) -> Reply:
+async def send_request(request: Request, access: Access, tls: ssl.SSLContext | None, server_name: str = "") -> Reply:
     """Send the request, and return the response. Raise Indefinite if there is none."""
     try:
         async with asyncio.timeout(access.timeout_s):
             host, port = access.site.endpoint(request.node, request.port)
             if not host:
                 raise ConnectionError("the container has no address")
-            reader, writer = await asyncio.open_connection(host, port, ssl=tls)
+            server_name = server_name or _find_host_name(request) or host
+            reader, writer = await asyncio.open_connection(host, port, ssl=tls, server_hostname=server_name if tls else None)
             try:
                 return await _exchange(request, f"[{host}]:{port}" if ":" in host else f"{host}:{port}", reader, writer)
             finally:
@@ -69,9 +71,14 @@ async def send_request(request: Request, access: Access, tls: ssl.SSLContext | N
         raise Indefinite(f"no answer ({error.strerror or str(error) or type(error).__name__})") from error
 
 
+def _find_host_name(request: Request) -> str:
+    match = re.fullmatch(r"([\w-]{1,63}(?:\.[\w-]{1,63})*)\.?(?::\d+)?", request.headers.get("Host", ""), re.ASCII)
+    return match[1] if match else ""
+
+
 async def _exchange(request: Request, host: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> Reply:
     connection = h11.Connection(h11.CLIENT)
-    headers = {"Host": host, "Accept": "*/*", **request.headers, "Connection": "close"}
+    headers = {"Host": host, "Accept": "*/*", **request.headers, "Accept-Encoding": "identity", "Connection": "close"}
     if request.body or request.method not in ("GET", "HEAD"):
         headers["Content-Length"] = str(len(request.body))
     fields = [(name.encode(), value.encode(errors="surrogateescape")) for name, value in headers.items()]
@@ -83,19 +90,44 @@ async def _exchange(request: Request, host: str, reader: asyncio.StreamReader, w
             connection.receive_data(await reader.read(1 << 16))
         elif isinstance(event, h11.Response):
             reply.code = event.status_code
-            reply.headers = {name.decode().title(): value.decode("latin-1") for name, value in event.headers}
+            reply.headers = _decode_headers(event)
         elif isinstance(event, h11.Data):
             body += event.data
         elif not isinstance(event, h11.InformationalResponse):
             raise ConnectionError("the server left the HTTP protocol")
         if len(body) > MAX_BODY_BYTES:
             raise ConnectionError(f"the body has more than {MAX_BODY_BYTES // 10**6} MB")
-    reply.output = body.decode(errors="replace")
+    reply.output = _decompress(bytes(body), reply.headers.get("Content-Encoding", "").lower()).decode("utf-8-sig", errors="replace")
     return reply
 
 
-def redirect_request(request: Request, reply: Reply, access: Access) -> Request | None:
-    """Return the request that a redirect asks for, or None unless it is safe to send and leads to the same port of exactly one node."""
+def _decode_headers(response: h11.Response) -> dict[str, str]:
+    """Return the headers. Several cookies or links get a line each."""
+    headers: dict[str, str] = {}
+    for raw_name, raw_value in response.headers:
+        name, value = raw_name.decode().title(), raw_value.decode("latin-1")
+        headers[name] = f"{headers[name]}\n{value}" if name in headers and name in ("Set-Cookie", "Link") else value
+    return headers
+
+
+def _decompress(body: bytes, encoding: str) -> bytes:
+    """Return the plain body, since some servers compress it unasked. Raise Indefinite if that fails."""
+    if body and encoding in ("br", "zstd", "compress"):
+        raise Indefinite(f"an answer that is compressed with {encoding}, although the request asked for no compression")
+    if not body or encoding not in ("gzip", "x-gzip", "deflate"):
+        return body
+    decoder = zlib.decompressobj(zlib.MAX_WBITS | 32)  # accepts the headers of both gzip and zlib
+    try:
+        plain = decoder.decompress(body, MAX_BODY_BYTES)
+    except zlib.error as error:
+        raise Indefinite(f"an answer that is not valid {encoding}") from error
+    if not decoder.eof or decoder.unused_data:
+        raise Indefinite(f"an answer that is not one complete {encoding} stream of at most {MAX_BODY_BYTES // 10**6} MB")
+    return plain
+
+
+def redirect_request(request: Request, reply: Reply, access: Access, get_port: Callable[[Node], int]) -> Request | None:
+    """Return the request that a redirect asks for, or None unless it is safe to send and leads to the step's port on exactly one node."""
     if reply.code not in (READ_REDIRECTS if request.method == "GET" else REPEATING_REDIRECTS) or "Location" not in reply.headers:
         return None
     try:
@@ -107,14 +139,14 @@ def redirect_request(request: Request, reply: Reply, access: Access) -> Request 
     if not url.hostname:
         return request._replace(path=path)
     # The name is never resolved: it means something only inside the project, and the request carries the user's token.
-    nodes = [node for node in access.site.nodes if _is_called(node, url.hostname, access)]
-    return request._replace(node=nodes[0], path=path) if len(nodes) == 1 and port == request.port else None
+    nodes = [node for node in access.site.nodes if _is_called(node, url.hostname, access) and get_port(node) == port]
+    return request._replace(node=nodes[0], port=port, path=path) if len(nodes) == 1 else None
 
 
 def _is_called(node: Node, host: str, access: Access) -> bool:
     if host in (access.site.address(node), *(node.instance.addresses if node.instance else ())):
         return True
-    names = {name.lower() for name in (node.role, node.label, *node.also)}
+    names = {name.lower() for name in (node.role, node.label, *node.also, *(node.instance.host_names if node.instance else ()))}
     if SHORT_CONTAINER_ID.fullmatch(host):
         return any(name.startswith(host) for name in names)
     return host in names or host.partition(".")[0] in names

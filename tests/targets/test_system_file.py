@@ -167,3 +167,12 @@ def test_the_starting_file_is_a_system_file(tmp_path):
     assert "Then run: splitbrain run mydb.toml --compose p --nemesis partition" in lines
     assert "Then run: splitbrain run mydb.toml --nemesis pause" in format_starting_file([proxy, nodes[0]], [])
     assert load_target(tmp_path, port=7000).recognise(proxy) is None
+
+
+@pytest.mark.parametrize("ports", [(5984, 5984), (8001, 8002)])
+def test_the_starting_file_names_neither_a_runtime_nor_its_port(tmp_path, ports):
+    nodes = [Container(name=f"couch{n}", processes=(("/erts/beam.smp",),), ports=(4369, port)) for n, port in enumerate(ports)]
+    lines = format_starting_file(nodes, [])
+    assert "couch.toml" in lines[0]
+    (tmp_path / "couch.toml").write_text("\n".join(line for line in lines if line.startswith("  ")))
+    assert set(read_system_file(tmp_path / "couch.toml").ports.values()) == set(ports)

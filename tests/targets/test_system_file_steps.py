@@ -248,10 +248,11 @@ async def test_an_error_with_status_200_can_be_told_from_a_success(store, tmp_pa
         await client.write("k", 2)
 
 
-async def test_output_that_ok_ignores_gets_a_warning(store, tmp_path, capsys):
-    store.override = lambda request: request.method == "PUT" and store.answer(request) and (200, "true", {})
+@pytest.mark.parametrize(("body", "is_warned"), [("1", True), ("[]", True), ("true", False), ('{"ok": true}', False)])
+async def test_output_that_ok_ignores_gets_a_warning_unless_an_error_would_be_noticed(store, tmp_path, capsys, body, is_warned):
+    store.override = lambda request: request.method == "PUT" and store.answer(request) and (200, body, {})
     await load_target(tmp_path, write="{ http = 'PUT /kv/{key} {value}', ok = 200 }").set_up(store.site)
-    assert "`write` got status 200 (true), but its `ok` checks only the code" in capsys.readouterr().err
+    assert ("its `ok` checks only the code" in capsys.readouterr().err) is is_warned
 
 
 async def test_a_setup_with_an_undeclared_success_is_undone(store, tmp_path):

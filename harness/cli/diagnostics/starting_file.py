@@ -13,6 +13,9 @@ from splitbrain.harness.clusters.entry_points import find_entry_program
 from splitbrain.harness.core.protocols.containers import Container
 
 LAUNCHERS = frozenset({"sh", "bash", "dash", "ash", "tini", "docker-init", "dumb-init", "sleep"})
+# These run somebody else's program, so their names say nothing about the system.
+RUNTIME = re.compile(r"beam(\.smp)?|epmd|erl_child_setup|java|node|dotnet|(python|ruby|php)[\d.]*")
+PEER_PORTS = frozenset({22, 4369, 25672})  # SSH, Erlang's port mapper, and RabbitMQ's port for Erlang nodes
 HTTP_STEPS = (
     """write = { http = 'PUT /PATH/{key} {"value": {value}}', ok = 200 }""",
     """read = { http = 'GET /PATH/{key}', ok = 200, value = "value", missing = 404 }""",
@@ -38,12 +41,9 @@ def format_starting_file(containers: Iterable[Container], project_options: Seque
     if not by_program:
         return []
     program, members = max(by_program.items(), key=lambda each: len(each[1]))
-    name = re.sub(r"[^A-Za-z0-9]+", "-", program).strip("-") or "system"
+    name = _name_system(program, members[0])
     services = sorted({each.service or each.name for each in members})
-    shared_ports = set(members[0].ports).intersection(*(each.ports for each in members))
-    port, *others = sorted(shared_ports or members[0].ports)
-    other_ports = f"  # also open: {', '.join(map(str, others))}" if others else ""
-    lines = [f"services = {json.dumps(services)}", f"port = {port}{other_ports}", *HTTP_STEPS]
+    lines = [f"services = {json.dumps(services)}", _format_port(members), *HTTP_STEPS]
     fault = "partition" if len(members) > 1 else "pause"  # one node has no peers to be partitioned from
     command = shlex.join(["splitbrain", "run", f"{name}.toml", *project_options, "--nemesis", fault])
     return [
@@ -54,6 +54,22 @@ def format_starting_file(containers: Iterable[Container], project_options: Seque
         f"Then run: {command}",
         *(f"To send HTTP requests through {proxy}, add --via {proxy}:PORT" for proxy in sorted(proxies)),
     ]
+
+
+def _format_port(members: Sequence[Container]) -> str:
+    """Return the line with the lowest port that may serve clients: one for all, or one for each if they share none."""
+    candidates = {each.service or each.name: set(each.ports) - PEER_PORTS or set(each.ports) for each in members}
+    if not (shared := set.intersection(*candidates.values())):
+        entries = (f"{json.dumps(name)} = {min(ports)}" for name, ports in sorted(candidates.items()))
+        return f"port = {{ {', '.join(entries)} }}"
+    port, *others = sorted(shared)
+    return f"port = {port}" + (f"  # also open: {', '.join(map(str, others))}" if others else "")
+
+
+def _name_system(program: str, container: Container) -> str:
+    """Return the program's name or, for a language's runtime, the service's without its number."""
+    name = (container.service or container.name).rstrip("0123456789") if RUNTIME.fullmatch(program) else program
+    return re.sub(r"[^A-Za-z0-9]+", "-", name).strip("-") or "system"
 
 
 def _name_program(container: Container) -> str:

@@ -84,6 +84,7 @@ def _container(node: Node, inspected: Mapping[str, Any], processes: Sequence[tup
     config, state = inspected["Config"], inspected["State"]
     networks = (inspected.get("NetworkSettings") or {}).get("Networks") or {}
     risks = assess_restart(node.label, inspected)
+    aliases = [alias for network in networks.values() for alias in network.get("Aliases") or ()]
     return Container(
         name=node.label,
         service=node.role,
@@ -98,6 +99,7 @@ def _container(node: Node, inspected: Mapping[str, Any], processes: Sequence[tup
         health=str((state.get("Health") or {}).get("Status") or ""),
         no_restart=risks.breaks,
         on_restart=tuple(risks.changes),
+        host_names=tuple(filter(None, [config.get("Hostname"), *aliases])),
     )
 
 

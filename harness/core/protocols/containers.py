@@ -47,6 +47,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     logs       the command that shows its log, if that is not `docker logs NAME`
     started    when it was last started, as Unix time; 0 if that is unknown
     calls      the names of the containers to which it had a connection; only Docker tells this
+    host_names its host name and its aliases in networks; only Docker tells these
     """
 
     name: str
@@ -67,6 +68,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     logs: str = ""
     started: float = 0.0
     calls: tuple[str, ...] = ()
+    host_names: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "processes", tuple(map(strip_emulator, self.processes)))
@@ -107,6 +109,7 @@ class Instance(msgspec.Struct, frozen=True):
     helpers    targets that this system uses internally and that are not tested on their own: Patroni keeps its state in etcd
     logs       the container's `logs`; filled in by the caller
     failover_s the failover time that follows from the container's configuration files, for `survey`; None if they do not tell
+    host_names the container's `host_names`, if the system refers to nodes by them
     """
 
     system: str
@@ -119,6 +122,7 @@ class Instance(msgspec.Struct, frozen=True):
     helpers: tuple[str, ...] = ()
     logs: str = ""
     failover_s: float | None = None
+    host_names: tuple[str, ...] = ()
 
     def __hash__(self) -> int:
         """Hash without the mappings, so that a node with an instance can be a dictionary key."""

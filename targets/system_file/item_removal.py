@@ -1,0 +1,67 @@
+"""Runs a `cleanup` by id. It removes an id only after the node has shown that the item under it has one of the run's keys."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
+
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.system_file.items import Items
+from splitbrain.targets.system_file.replies import OK, ItemId
+
+T = TypeVar("T")
+PARALLEL_REMOVALS = 8
+
+
+async def remove_in_batches(remove: Callable[[T], Awaitable[None]], things: Sequence[T]) -> None:
+    """Remove a few things at a time. Raise the first error once its batch has ended."""
+    for start in range(0, len(things), PARALLEL_REMOVALS):
+        for error in await asyncio.gather(*map(remove, things[start : start + PARALLEL_REMOVALS]), return_exceptions=True):
+            if error is not None:
+                raise error
+
+
+class ItemRemoval:
+    """One attempt to remove the run's items through one node. `removed` has the key of each item that it has removed."""
+
+    def __init__(self, items: Items, access: Access) -> None:
+        self._items, self._runner, self._access = items, items.runner, access
+        self._tried: set[tuple[str, str]] = set()
+        self.removed: list[str] = []
+
+    async def run(self) -> None:
+        """Raise Definite or Indefinite if a request fails."""
+        log, reader = self._runner.key_log, self._items.list_reader
+        assert log is not None
+        for key in log.keys - self._items.keys.values.keys():  # those of a run that was killed
+            self._items.keys.add(key, None)
+        if self._runner.file.reads_by_id:
+            await remove_in_batches(self._remove, [(key, log.ids[key]) for key in sorted(log.keys) if key in log.ids])
+        # Only the list has the ids of second copies, and of writes whose answer was lost.
+        if reader is not None:
+            await remove_in_batches(self._remove_listed, sorted(log.keys) if reader.is_filtered else [""])
+
+    async def _remove_listed(self, key: str) -> None:
+        """Remove the listed items until no new ones appear: a capped list shows more after each round."""
+        assert self._items.list_reader is not None
+        while True:
+            listing = await self._items.list_reader.read(self._access, key)
+            own = {(item.key, item.id) for item in listing.items if item.key and item.id is not None}
+            untried = [(own_key, item_id) for own_key, item_id in own if (own_key, str(item_id)) not in self._tried]
+            if not untried:
+                return
+            await remove_in_batches(self._remove, untried)
+
+    async def _remove(self, item: tuple[str, ItemId]) -> None:
+        key, item_id = item
+        if (key, str(item_id)) in self._tried:
+            return
+        self._tried.add((key, str(item_id)))
+        if self._runner.file.reads_by_id and await self._items.read(self._access, key, item_id) is None:
+            return
+        for step in self._runner.file.cleanup:
+            if "id" in step.uses:
+                (await self._runner.perform(step, self._access, key=key, id=item_id)).require(OK)
+        self._items.keys.removed.add(key)
+        self.removed.append(key)
