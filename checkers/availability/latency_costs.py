@@ -16,6 +16,7 @@ from splitbrain.harness.core.overload import OVERLOAD_EVENT, OVERLOAD_HINT, meas
 from splitbrain.harness.core.verdict import Reason
 
 MIN_ANSWERS = 20  # fewer cannot show that a limit was kept
+MAX_FAILED_SHARE = 0.9  # beyond it, the answers are those at the edges of an outage
 MIN_SPAN_NS = SECOND  # of a fault that is over at once
 UNDECIDED = "latency-undecided"
 TOO_SLOW_HINT = "find what the requests waited for, or raise the limit if this latency is acceptable"
@@ -40,9 +41,9 @@ class LatencyCosts:
         cost.max_latency_s = max((limit_s for limit_s in limits if limit_s is not None), default=self._default_s)
         if cost.max_latency_s is None:
             return
-        if group.outages and cost.max_outage_s is not None:  # the user has said how long requests may wait in an outage
+        if _has_limited_outages(group, cost):
             gaps = [outage.gap for outage in group.outages]
-            measured = [each for span in spans if (each := self._arrivals.measure(span, gaps)) and each.answers]
+            measured = [self._arrivals.measure(span, gaps) for span in spans]
             if cost.latency is not None and (slowest := _find_slowest(measured)):
                 cost.latency.up_p99_s = _to_seconds(slowest.p99)
         self._apply_limit(group, cost, measured, cost.max_latency_s, has_unlimited_fault=None in limits)
@@ -76,7 +77,7 @@ class LatencyCosts:
         limit = f"the latency limit of {format_latency(limit_s)}"
         outage_hint = OUTAGE_HINT if group.outages and cost.max_outage_s is None else ""
         slowest = _find_slowest(measured)
-        answers = [each.answers if each else 0 for each in measured]
+        answers = list(map(_count_answers, measured))
         if slowest is not None and slowest.p99 > limit_s * SECOND:
             excessive = f"the slowest 1 % of requests took {format_latency(slowest.p99 / SECOND)}, over {limit}"
             if has_unlimited_fault:
@@ -90,7 +91,7 @@ class LatencyCosts:
                 self._findings.add_slowness(headline, slowest.example, slowest.p99, outage_hint or TOO_SLOW_HINT)
         elif not group.faults and self._run.faults:  # a run need not have a healthy phase
             return
-        elif max(answers, default=0) < MIN_ANSWERS or not all(answers):
+        elif max(answers, default=0) < MIN_ANSWERS or (not _has_limited_outages(group, cost) and not all(answers)):
             self._doubt(f"too few requests were answered to test {limit}", cost, outage_hint or MORE_ANSWERS_HINT)
         elif any(each.is_cut_off for each in measured if each):
             hint = outage_hint or "use an --op-timeout above the limit"
@@ -98,6 +99,16 @@ class LatencyCosts:
 
     def _doubt(self, headline: str, cost: FaultCost, hint: str) -> None:
         self._findings.doubts.append(Reason(UNDECIDED, headline, f"that was when {cost.occasion}", hint))
+
+
+def _has_limited_outages(group: Group, cost: FaultCost) -> bool:
+    """Return whether there were outages, and the user has said how long requests may wait in those."""
+    return bool(group.outages) and cost.max_outage_s is not None
+
+
+def _count_answers(experience: Experience | None) -> int:
+    """Return how many answers can vouch for a limit."""
+    return experience.answers if experience and experience.failed_share <= MAX_FAILED_SHARE else 0
 
 
 def _find_slowest(measured: Sequence[Experience | None]) -> Experience | None:

@@ -8,7 +8,7 @@ final reads of each node separately.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from copy import copy
 from typing import Any, ClassVar, NamedTuple
 
@@ -18,6 +18,7 @@ from splitbrain.checkers.findings import unknown_without_real_time
 from splitbrain.checkers.models import load_model_table, weakest
 from splitbrain.checkers.set_full.classify import DUPLICATE, LOST, NEVER_READ, RESURRECTED, SEVERITY, STALE, Finding, classify_elements
 from splitbrain.checkers.set_full.convergence import judge_convergence
+from splitbrain.checkers.set_full.erasure import erase_elements, find_gone_elements
 from splitbrain.checkers.set_full.explanation import (
     NONLINEARIZABLE,
     RULED_OUT,
@@ -38,6 +39,7 @@ from splitbrain.harness.check.losses import Gap
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.doubled_writes import DOUBLES_COUNTED_EVENT
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, AtEnd, Reason, Verdict
 from splitbrain.harness.history.arrays.shapes import ATOM, OTHER, PAIR
@@ -156,6 +158,15 @@ class SetFull:
         if self.mode == "elements" and verdict.valid is True:
             verdict.set_reasons(*verdict.list_reasons(), NO_SNAPSHOTS)
         return verdict
+
+    def erase_lost_writes(self, history: History, context: CheckContext, may_vanish: Callable[[Op], bool]) -> list[Op]:
+        """Return the ops to replace, so that the elements that no final read has were never added."""
+        changed: list[Op] = []
+        for key, set_ops in sets_by_key(history).items():
+            final = find_last_reads(set_ops.reads) if self.mode == "set" else _select_final_reads(history, set_ops, context)
+            if final:
+                changed += erase_elements(history, key, set_ops, find_gone_elements(history, set_ops, final, may_vanish))
+        return changed
 
     def _build_verdict(
         self, history: History, findings: list[_KeyFinding], outcomes: Counter[str], totals: Counter[str], is_strict: bool, expected: str

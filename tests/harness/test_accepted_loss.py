@@ -77,6 +77,12 @@ def test_the_loss_excuses_no_other_anomaly(tmp_path, spoil, valid):
     assert check(run, tmp_path, max_loss=5, consistency="linearizable").valid is valid
 
 
+def test_doubled_writes_are_counted_in_the_row_of_their_fault(tmp_path):
+    run = simulate()
+    run.kept += list_added(run, 10)[-2:]
+    assert [row.doubled for row in check(run, tmp_path).availability] == [2, 0]
+
+
 def test_a_write_that_only_one_node_lacks_is_not_accepted(tmp_path):
     run = simulate((5, 9))
     run.add_call(33.3, 33.4, 999, "read", None, "n1", result=run.kept[1:])
