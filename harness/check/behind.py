@@ -17,6 +17,7 @@ from splitbrain.harness.store.results import Results
 NOT_RECOVERED, TOO_LONG = "not-recovered", "outage-too-long"
 POOL_HINT = "make it replace connections that are broken or lead to a former primary, and give its queries a timeout"
 DATABASE_HINT = "the database accepted no writes either, so look for the cause in its logs"
+MIN_EXTRA_S = 3.0  # a smaller difference may be that of the measurement
 Events = Sequence[Mapping[str, Any]]
 
 
@@ -27,14 +28,14 @@ def explain_application(history: History, events: Events, results: Results) -> N
         return
     results.tested["database"] = behind["database"]
     results.tested.get("options", {}).pop("database", None)
-    reasons = [_add_database(reason, results.availability) for reason in results.list_reasons()]
     unrecovered = [event for event in events if event["event"] == NOT_RECOVERED and event["node"] in behind["nodes"]]
-    if unrecovered and NOT_RECOVERED in results.broken:
-        reasons.insert(0, _explain_no_recovery(behind, unrecovered, results.availability))
-        reasons += _list_database_nodes(behind, results)
-    if unrecovered and (unknown := _describe_unread(history, events, behind)):
-        results.warnings.append(unknown)
-    results.set_reasons(*reasons)
+    if not unrecovered or NOT_RECOVERED not in results.broken:
+        results.set_reasons(*(_add_database(reason, results.availability) for reason in results.list_reasons()))
+        return
+    reason = _explain_no_recovery(behind, unrecovered, results.availability)
+    if not _has_final_read(history, events):
+        reason = reason.with_detail(f"{reason.detail}; it answered no final read, so lost or doubled writes are unknown")
+    results.set_reasons(reason, *_list_database_nodes(behind, results), *results.list_reasons())
 
 
 def _explain_no_recovery(behind: Mapping[str, Any], unrecovered: Events, rows: Sequence[FaultCost]) -> Reason:
@@ -86,8 +87,8 @@ def _add_database(reason: Reason, rows: Sequence[FaultCost]) -> Reason:
     hint = reason.hint
     if not row.database.ended:
         hint = DATABASE_HINT
-    elif reason.code == NOT_RECOVERED or row.database.down_s <= (row.max_outage_s or 0.0):
-        hint = f"the application took longer than the database: {POOL_HINT}"
+    elif reason.code == NOT_RECOVERED or row.database.down_s + MIN_EXTRA_S < _measure_longest_outage(row):
+        hint = f"the application, or a proxy on its way, took longer than the database: {POOL_HINT}"
     return msgspec.structs.replace(reason, headline=reason.headline + _describe_database(row), hint=hint)
 
 
@@ -95,10 +96,7 @@ def _measure_longest_outage(row: FaultCost) -> float:
     return max((outage.down_s for outage in (row.writes, row.reads) if outage is not None), default=0.0)
 
 
-def _describe_unread(history: History, events: Events, behind: Mapping[str, Any]) -> str:
-    """Say what stays unknown if no final read succeeded, or return ""."""
+def _has_final_read(history: History, events: Events) -> bool:
     final = next((event["time"] for event in events if event["event"] == "phase" and event["phase"] == "final"), None)
     outline = history.outline
-    if final is None or (outline.of_clients(OK) & (outline.time >= final)).any():
-        return ""
-    return f"{behind['application']} answered no final read, so it is unknown whether acknowledged writes were lost or doubled"
+    return final is not None and bool((outline.of_clients(OK) & (outline.time >= final)).any())

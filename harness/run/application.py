@@ -15,11 +15,16 @@ from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.readiness import await_ready, retry_hook
+from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.user_code import call_hook
-from splitbrain.harness.run.application_recovery import ApplicationRecovery
+from splitbrain.harness.run.application_recovery import POLL_S, ApplicationRecovery
 from splitbrain.harness.run.database_probe import DatabaseProbe
+from splitbrain.harness.run.interpreter import SECOND
+from splitbrain.harness.run.primary_watcher import PrimaryWatcher
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.store.events import EventLog
+
+DEMOTION_LIMIT_S = 30.0  # Redis Sentinel takes 10 s or more
 
 
 class Application:
@@ -87,9 +92,26 @@ class Application:
             probing.cancel()
             await asyncio.wait([probing])
 
-    async def await_recovery(self, say: Say, stop: asyncio.Event) -> list[dict[str, Any]]:
+    async def await_calm(self, primaries: PrimaryWatcher, say: Say, stop: asyncio.Event) -> str:
+        """Wait for the application after an episode. Return "", or that it stayed broken."""
+        await self._await_demotion(primaries, stop)
+        if await self.recovery.wait(say, stop):
+            return f"{self.name} was still failing at {self._events.now() / SECOND:.1f} s"
+        return ""
+
+    async def await_recovery(self, primaries: PrimaryWatcher, say: Say, stop: asyncio.Event) -> list[dict[str, Any]]:
         """Wait for the application after the final heal. Emit and return an event `not-recovered` for each node that stays broken."""
+        await self._await_demotion(primaries, stop)
         unrecovered = await self.recovery.wait(say, stop)
         for fields in unrecovered:
             self._events.emit("not-recovered", fields)
         return unrecovered
+
+    async def _await_demotion(self, primaries: PrimaryWatcher, stop: asyncio.Event) -> None:
+        """Wait for a replaced primary to step down. Until then, an application that still writes to it looks healthy."""
+        if primaries.has_hook:
+            await primaries.poll()
+        deadline = Deadline(DEMOTION_LIMIT_S)
+        while any(map(primaries.claims.is_deposed, self._database.names)) and deadline.left() and not stop.is_set():
+            await asyncio.sleep(POLL_S)
+            self.recovery.note_fault()

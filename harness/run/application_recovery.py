@@ -28,9 +28,15 @@ class _NodeLoad:
 
     failed_at: int = 0
     wrote_at: int = 0
-    was_writing: bool = False  # this and the next: before the first fault
-    early_outcomes: deque[bool] = field(default_factory=lambda: deque(maxlen=RECENT_REQUESTS))
+    was_writing: bool = False  # this and the next two: before the first fault
+    early_requests: int = 0
+    early_failures: int = 0
     errors: deque[str] = field(default_factory=lambda: deque(maxlen=RECENT_REQUESTS))  # "" for a success
+
+    @property
+    def recent_failures(self) -> int:
+        """How many of the last requests failed."""
+        return sum(map(bool, self.errors))
 
 
 class ApplicationRecovery:
@@ -80,16 +86,18 @@ class ApplicationRecovery:
             load.wrote_at = op.time
         if not self._faulted_at:
             load.was_writing = bool(load.wrote_at)
-            load.early_outcomes.append(is_served)
+            load.early_requests += 1
+            load.early_failures += not is_served
 
     def list_failing(self) -> list[str]:
         """Return the nodes that do not yet serve as they did before the faults."""
         return [node for node, load in self._nodes.items() if self._faulted_at and not self._has_recovered(load)]
 
     def _has_recovered(self, load: _NodeLoad) -> bool:
-        if load.was_writing and load.wrote_at < self._faulted_at:
+        if load.was_writing and load.wrote_at < self._faulted_at + SECOND:  # a single early write may have had the only good connection
             return False
-        if not all(load.early_outcomes):  # it had errors without any fault, so it need only write again
+        usual_failures = RECENT_REQUESTS * load.early_failures / max(1, load.early_requests)
+        if usual_failures and load.recent_failures < usual_failures + MIN_FAILURES:  # it had such errors without any fault
             return True
         return not load.failed_at or self._now() - load.failed_at >= self._quiet_ns
 
@@ -119,7 +127,7 @@ class ApplicationRecovery:
         return []
 
     def _is_failing_now(self, load: _NodeLoad) -> bool:
-        return self._now() - load.failed_at < SECOND and sum(map(bool, load.errors)) >= MIN_FAILURES
+        return self._now() - load.failed_at < SECOND and load.recent_failures >= MIN_FAILURES
 
 
 def _describe_errors(load: _NodeLoad) -> str:

@@ -81,12 +81,17 @@ class FinalPhase:
         if observer is not None:
             observer.observe(op)
 
-    async def await_replicas(self, unrecovered: frozenset[str]) -> None:
-        """Wait for lagging replicas. Then compare them, before the final reads can repair any difference."""
+    async def await_replicas(self, unrecovered: frozenset[str], database: Running | None = None) -> None:
+        """Wait for lagging replicas. Then compare them, before the final reads can repair any difference.
+
+        If the reads go to an application, the replicas are those of the `database` behind it.
+        """
         if self._new_nodes:  # not earlier, since the load's generators rely on their number
             self._workload.context = self._workload.context._replace(nodes=self._new_nodes)
         if self._plan.final_wait:
-            await self._await_in_sync(unrecovered)
+            await self._await_in_sync(unrecovered, database)
+        if database is not None and self._wait is not None and self._wait.ended == IN_SYNC:
+            self._wait = None  # that says nothing about the application, whose nodes may have caches
         if self._convergence is None:
             return
         if self._needs_further_wait():
@@ -133,12 +138,13 @@ class FinalPhase:
         elif reason is not None:
             self._events.emit(DOUBLES_COUNTED_EVENT, {})
 
-    async def _await_in_sync(self, unrecovered: frozenset[str]) -> None:
-        target = self._running.target
+    async def _await_in_sync(self, unrecovered: frozenset[str], database: Running | None) -> None:
+        target, cluster, access = database or self._running
         if type(target).in_sync is Target.in_sync:
             return
+        nodes = self._workload.context.nodes if database is None else list_serving_nodes(target, cluster)
         # A node that does not serve is reported separately.
-        alive = [self._running.access(name) for name in self._workload.context.nodes if name not in unrecovered]
+        alive = [access(name) for name in nodes if name not in unrecovered]
         try:
             self._wait = await wait_until_in_sync(target, alive, self._plan.final_wait, self._say)
         except UsageError as error:  # a bug in the target's in_sync: the other ways to wait remain

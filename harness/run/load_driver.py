@@ -328,7 +328,7 @@ class LoadDriver:
 
         unrecovered = await (recover_without_clients(recover(), are_in_the_way, pause) if self.plan.attach else recover())
         if self.is_loading and self.application is not None:
-            unrecovered = [*unrecovered, *await self.application.await_recovery(self.view.say, self.stop_load)]
+            unrecovered = [*unrecovered, *await self.application.await_recovery(self.primaries, self.view.say, self.stop_load)]
         if self.is_loading and not unrecovered and not self.fixed_load:
             await self.client_recovery.wait(float(self.target.opt["ready_timeout"]), self.view.say, self.stop_load)
         return unrecovered
@@ -455,8 +455,9 @@ class LoadDriver:
             has_deposed_primary=self._has_deposed_primary,
             has_absent_nodes=self.rejoins.is_waiting,
             has_served=self.progress.has_served,
-            await_application=self._await_application if self.application else None,
         )
+        if self.application is not None:
+            stage = stage._replace(await_application=partial(self.application.await_calm, self.primaries, self.view.say, self.stop_load))
         self.player = self.driver.make_player(stage)
         if self.player is None:
             yield
@@ -470,14 +471,8 @@ class LoadDriver:
             playing.result()  # a run whose episodes broke off must not pass as one that played them
         self.events.emit(EPISODES_EVENT, self.player.summarize(self.driver.left_out_episodes))
 
-    async def _await_application(self) -> str:
-        """Wait for the application after an episode. Return "", or that it stayed broken."""
-        assert self.application is not None
-        unrecovered = await self.application.recovery.wait(self.view.say, self.stop_load)
-        return f"{self.application.name} was still failing at {self.events.now() / SECOND:.1f} s" if unrecovered else ""
-
     async def _run_final_reads(self, interpreter: Interpreter) -> None:
-        await self.final.await_replicas(self.healer.unrecovered)
+        await self.final.await_replicas(self.healer.unrecovered, self.running if self.application else None)
         self._enter_phase("final")
         await self.final.read(interpreter)
 

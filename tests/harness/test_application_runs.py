@@ -1,0 +1,222 @@
+"""Runs on a fake application whose database fails over, in virtual time."""
+
+import asyncio
+import itertools
+import time
+from types import SimpleNamespace
+
+import pytest
+
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.checking import read_and_check
+from splitbrain.harness.clusters.attached.run_data import tidy_cluster
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.cluster import ClusterDefaults
+from splitbrain.harness.core.protocols.containers import Instance
+from splitbrain.harness.core.protocols.entry_point import EntryPoint
+from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.protocols.optional import with_defaults
+from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.readiness import await_recovery
+from splitbrain.harness.core.system_files import FileTarget
+from splitbrain.harness.report.kinds import make_report
+from splitbrain.harness.run.application import Application
+from splitbrain.harness.run.load_driver import LoadDriver
+from splitbrain.harness.run.node_follower import describe_nodes
+from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.store.events import EventLog
+from splitbrain.harness.store.plan import Plan, write_plan
+from splitbrain.workloads.write_once import WriteOnceWorkload
+from testkit import virtual_time
+from tests.harness.failing_over import PartitioningBackend
+
+NODES = [*(Node(f"n{i + 1}", i, instance=Instance("FakeSQL")) for i in range(3)), Node("n4", 3, "api")]
+SCHEDULE = '[[line]]\nat = "4s"\nfault = "partition"\ntarget = "primary"\nfor = "8s"\n'
+FAILOVER_S = 4.0
+
+
+class Backend(PartitioningBackend):
+    async def undo(self, token):
+        return {"in_place": True, "exercised": True}
+
+    def measure_age_s(self):
+        return -1 if self.cut_at is None else time.monotonic() - self.cut_at
+
+
+class Client:
+    """Its option `fails(the age of the first fault, the operation)` says when it gets an error."""
+
+    def __init__(self, access):
+        self.options, self.plane = access.options, access.site.plane
+
+    async def open(self):
+        pass
+
+    async def close(self):
+        pass
+
+    async def _reach_data(self, operation):
+        await asyncio.sleep(0.005)
+        if self.options["fails"](self.plane.measure_age_s(), operation):
+            raise Indefinite("connection already closed")
+        return self.options["data"]
+
+    async def write(self, key, value, ext=None):
+        (await self._reach_data("write"))[key] = value
+
+    async def read(self, key, ext=None):
+        return (await self._reach_data("read")).get(key)
+
+
+class Api(Target):
+    name, workloads = "api", ("register",)
+
+    def client_class(self):
+        return Client
+
+    async def ready(self, access):
+        return None
+
+
+class Database(Api):
+    name = "fakesql"
+
+    async def primaries(self, site):
+        return ["n2" if site.plane.measure_age_s() > FAILOVER_S else "n1"]
+
+
+def during_failover(age_s, operation):
+    return 0 <= age_s < FAILOVER_S
+
+
+def for_good(age_s, operation):
+    return age_s >= 0
+
+
+def make_cluster():
+    entry = EntryPoint("api", 8000, ("n4",), {"n4": ""}, 3)
+    cluster = SimpleNamespace(nodes=NODES, plane=Backend(), apart={"n4": "runs python"}, entry_point=entry, run_id="ab12cd")
+    return with_defaults(cluster, ClusterDefaults)
+
+
+def run_drill(folder, api_fails, database_fails=during_failover, **settings):
+    """Return the results and the events of a run."""
+    (folder / "drill.toml").write_text(SCHEDULE)
+    schedule = "" if "nemesis" in settings else str(folder / "drill.toml")
+    plan = Plan("program", workload="write-once", rate=15.0, time_limit=13, schedule=schedule, promised="eventual-consistency", **settings)
+    options = {"ready_timeout": 15.0, "T": FAILOVER_S}
+    api, database = Api({**options, "fails": api_fails, "data": {}}), Database({**options, "fails": database_fails, "data": {}})
+    cluster = make_cluster()
+    running = Running(database, cluster, lambda name: database.access(next(node for node in NODES if node.name == name), cluster))
+    setup = Setup(plan, database, WriteOnceWorkload, {}, type(cluster), [], application=api)
+
+    async def drive():
+        events = EventLog(folder / "events.jsonl")
+        events.emit("nodes", describe_nodes(running))
+        application = Application(setup, running, events)
+        application.record()
+        await application.bring_up(folder)
+        view = SimpleNamespace(on_op=lambda op: None, say=print, stale_reads=SimpleNamespace(first=None))
+        workload = setup.make_workload(application.nodes, cluster.run_id)
+        driver = LoadDriver(setup, running, workload, events, view, folder, asyncio.Event(), application=application)
+        await driver.run(lambda: await_recovery(*running, events))
+        events.phase("end")
+        return events.seen
+
+    events = virtual_time.run(drive)
+    write_plan(plan, folder / "plan.toml")
+    _, results = read_and_check(folder, CheckRequest())
+    print(make_report(results).format_run(False))
+    assert not results.incomplete
+    return results, events
+
+
+def test_application_that_follows_the_failover_is_valid_and_the_probe_stays_out_of_the_history(tmp_path):
+    results, _ = run_drill(tmp_path, lambda age_s, _: 0 <= age_s < 20)
+    assert results.valid is True
+    (row,) = results.availability
+    assert (row.primaries, row.new_primary) == (["n1"], "n2")
+    assert row.database.down_s == pytest.approx(FAILOVER_S, abs=0.6)
+    assert row.writes.down_s == pytest.approx(20, abs=1)
+    assert "probe" not in (tmp_path / "history.jsonl").read_text().partition("\n")[2]
+
+
+def test_broken_pool_is_told_from_the_database_and_its_losses_are_unknown(tmp_path):
+    results, _ = run_drill(tmp_path, for_good)
+    assert results.broken == ["not-recovered"]
+    assert results.reasons[0].headline.startswith("api did not recover after n1, the primary, was isolated; the database was back after 4")
+    assert results.availability[0].lost is None
+    assert "no final read" in " ".join(make_report(results).format_run(False).split())
+
+
+def test_pool_that_stays_on_a_replica_has_not_recovered(tmp_path):
+    results, _ = run_drill(tmp_path, lambda age_s, operation: age_s >= 0 and operation == "write")
+    assert results.broken == ["not-recovered"]
+    assert results.availability[0].lost == 0
+
+
+@pytest.mark.parametrize("was_always_so", [False, True])
+def test_one_broken_connection_of_four_counts_only_if_the_fault_broke_it(tmp_path, was_always_so):
+    turns = itertools.count()
+    results, _ = run_drill(tmp_path, lambda age_s, _: (age_s >= 0 or was_always_so) and next(turns) % 4 == 0)
+    assert results.broken == ([] if was_always_so else ["not-recovered"])
+
+
+def test_application_is_not_blamed_while_the_database_is_down(tmp_path):
+    results, events = run_drill(tmp_path, for_good, for_good)
+    assert results.valid is False
+    assert "the database stayed down too" in results.reason
+    assert "not-recovered" not in {event["event"] for event in events}
+
+
+def test_outage_over_the_limit_names_that_of_the_database(tmp_path):
+    results, _ = run_drill(tmp_path, lambda age_s, _: 0 <= age_s < 14, max_outage="10s")
+    assert results.broken == ["outage-too-long"]
+    assert "the database was back after 4" in results.reasons[0].headline
+
+
+def test_limit_on_outages_shortens_the_wait_for_a_broken_pool(tmp_path):
+    _, events = run_drill(tmp_path, for_good, max_outage="10s")
+    assert [event["waited_s"] for event in events if event["event"] == "not-recovered"] == [pytest.approx(10, abs=1)]
+
+
+def test_no_episode_follows_the_one_that_broke_the_pool(tmp_path, monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.run.load_driver.wait_for_violation", lambda *_: asyncio.Event().wait())
+    results, _ = run_drill(tmp_path, for_good, nemesis=["default"], round_limit=600.0)
+    assert results.broken == ["not-recovered"]
+    assert results.coverage["episodes"]["played"] == ["isolate-primary"]
+
+
+def test_run_goes_on_without_a_probe_that_may_not_write(tmp_path):
+    results, _ = run_drill(tmp_path, during_failover, lambda *_: True)
+    assert results.valid is True
+    assert results.availability[0].database is None
+
+
+async def test_cleanup_through_a_broken_application_is_tried_once(tmp_path):
+    attempts = []
+
+    class Broken(FileTarget):
+        name, path = "api", tmp_path / "api.toml"
+
+        async def tidy(self, site, prefix):
+            attempts.append([node.name for node in site.nodes])
+            raise Definite("500")
+
+    cluster = make_cluster()
+    cluster.serves, cluster.needs_application_tidying = {"n4": False}, True
+    spec = SimpleNamespace(target=Database({}), application=Broken({}), run_id="ab12cd", keep_data=False, emit=print)
+    assert len(await tidy_cluster(spec, cluster)) == 1
+    assert attempts == [["n4"]]
+
+
+def test_pool_that_breaks_only_when_the_old_primary_steps_down_has_not_recovered(tmp_path, monkeypatch):
+    demotion_s = 22
+
+    async def list_claimants(self, site):
+        age_s = site.plane.measure_age_s()
+        return [node for node, claims in {"n1": age_s < demotion_s, "n2": age_s > FAILOVER_S}.items() if claims]
+
+    monkeypatch.setattr(Database, "primaries", list_claimants)
+    results, _ = run_drill(tmp_path, lambda age_s, operation: age_s >= demotion_s and operation == "write")
+    assert results.broken == ["not-recovered"]
