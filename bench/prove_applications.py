@@ -57,15 +57,21 @@ def run_checked(command: list[str], folder: Path, environment: dict[str, str]) -
         sys.exit(f"{' '.join(command)}: {done.stdout[-1500:]}")
 
 
-def install_program(name: str) -> str:
-    """Install a program for the containers' Python unless that is done, and return its version."""
-    pins, target = (PROJECTS / name / "requirements.txt").read_text(), INSTALLED / name
+def install_requirements(folder: Path, target: Path) -> None:
+    """Install the folder's requirements.txt for the containers' Python, unless that is done."""
+    pins = (folder / "requirements.txt").read_text()
     if not (stamp := target / "requirements.txt").is_file() or stamp.read_text() != pins:
         shutil.rmtree(target, ignore_errors=True)
         options = ["--target", str(target), "--python-version", "3.11", "--only-binary", ":all:", "--no-deps"]
         options += ["--no-binary", "django-haystack"]  # pure Python, but it has no wheel
-        run_checked([sys.executable, "-m", "pip", "install", *options, "-r", "requirements.txt"], PROJECTS / name, {})
+        run_checked([sys.executable, "-m", "pip", "install", *options, "-r", "requirements.txt"], folder, {})
         stamp.write_text(pins)
+
+
+def install_program(name: str) -> str:
+    """Install a program for the containers' Python unless that is done, and return its version."""
+    install_requirements(PROJECTS / name, INSTALLED / name)
+    pins = (PROJECTS / name / "requirements.txt").read_text()
     return dict(line.removeprefix("django-").split("==") for line in pins.splitlines() if "==" in line)[name]
 
 

@@ -109,6 +109,13 @@ def wait_until_ready(case: Case, project: str) -> None:
     sys.exit(f"{case.folder.name} did not answer `{settings['ready']}` within {START_S} s")
 
 
+def install_gitea() -> None:
+    """Install Gitea from conda-forge, unless that is done."""
+    target = INSTALLED / "gitea"
+    if not (target / "bin" / "gitea").is_file():
+        run_checked(["micromamba", "create", "-y", "-p", str(target), "-c", "conda-forge", "--no-deps", GITEA], TOP, {})
+
+
 @contextlib.contextmanager
 def open_project(case: Case) -> Iterator[str]:
     """Yield the name of the case's project, which is installed, started and removed here unless --project names one."""
@@ -118,8 +125,8 @@ def open_project(case: Case) -> Iterator[str]:
     name, environment = case.folder.name, {"BUGS": case.planted}
     if (case.folder / "requirements.txt").is_file():
         install_program(name)
-    elif name == "gitea" and not (INSTALLED / name / "bin" / name).is_file():
-        run_checked(["micromamba", "create", "-y", "-p", str(INSTALLED / name), "-c", "conda-forge", "--no-deps", GITEA], TOP, {})
+    elif name == "gitea":
+        install_gitea()
     compose = ["docker-compose", "-p", project := f"effects{name}{os.getpid()}"]
     try:
         run_checked([*compose, "up", "-d", "--build"], case.folder, environment)
