@@ -35,10 +35,16 @@ async def record_risks(setup: Setup, access: Access, emit: Callable[[str, Mappin
     # Behind a single URL, a run sees no crash or failover, so it could never blame a server's setting.
     is_single_url = bool(setup.plan.urls) and len(nodes) == 1
     recorded = await read_risks(target, accesses, of_servers=not is_single_url)
-    if setup.application is not None:  # its driver's settings are unknown, and those of the probe explain nothing
-        recorded.found = [each for each in recorded.found if not each.client]
+    if setup.application is not None:
+        recorded.found = [_qualify_client_risk(each) if each.client else each for each in recorded.found]
     if recorded.found or recorded.unread:
         emit(RISKS_EVENT, msgspec.to_builtins(recorded))
+
+
+def _qualify_client_risk(found: FoundRisk) -> FoundRisk:
+    """Return a risk of the probe's client as it applies to an application, whose driver no option can read or change."""
+    says = f"unless the application's driver is set up otherwise, {found.risk.says}"
+    return msgspec.structs.replace(found, risk=msgspec.structs.replace(found.risk, says=says, options=()))
 
 
 async def read_risks(target: Target, accesses: Sequence[Access], *, of_servers: bool) -> RecordedRisks:

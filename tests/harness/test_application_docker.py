@@ -28,7 +28,7 @@ sentinel down-after-milliseconds notes 1000
 sentinel failover-timeout notes 3000" > /tmp/sentinel.conf
 exec redis-server /tmp/sentinel.conf --sentinel
 """
-DRILL = ["--schedule", "drill.toml", "--time-limit", "6", "--healthy", "2", "--no-html"]
+DRILL = ["--schedule", "drill.toml", "--time-limit", "6", "--healthy", "2", "--no-html", "--quiet"]
 
 
 def write_project(folder, pool):

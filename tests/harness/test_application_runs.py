@@ -11,6 +11,7 @@ from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import read_and_check
 from splitbrain.harness.clusters.attached.run_data import tidy_cluster
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.core.protocols.entry_point import EntryPoint
@@ -23,6 +24,7 @@ from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.application import Application
 from splitbrain.harness.run.load_driver import LoadDriver
 from splitbrain.harness.run.node_follower import describe_nodes
+from splitbrain.harness.run.risks import record_risks
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan, write_plan
@@ -81,6 +83,9 @@ class Api(Target):
 class Database(Api):
     name = "fakesql"
 
+    async def read_client_risks(self, access):
+        return [Risk(("failover",), "replication is asynchronous", "Wait for a replica", ("wait=1",))]
+
     async def primaries(self, site):
         return ["n2" if site.plane.measure_age_s() > FAILOVER_S else "n1"]
 
@@ -116,6 +121,7 @@ def run_drill(folder, api_fails, database_fails=during_failover, **settings):
         application = Application(setup, running, events)
         application.record()
         await application.bring_up(folder)
+        await record_risks(setup, running.access("n1"), events.emit)
         view = SimpleNamespace(on_op=lambda op: None, say=print, stale_reads=SimpleNamespace(first=None))
         workload = setup.make_workload(application.nodes, cluster.run_id)
         driver = LoadDriver(setup, running, workload, events, view, folder, asyncio.Event(), application=application)
@@ -220,3 +226,15 @@ def test_pool_that_breaks_only_when_the_old_primary_steps_down_has_not_recovered
     monkeypatch.setattr(Database, "primaries", list_claimants)
     results, _ = run_drill(tmp_path, lambda age_s, operation: age_s >= demotion_s and operation == "write")
     assert results.broken == ["not-recovered"]
+
+
+def test_writes_that_the_failover_lost_get_the_fix_of_the_database_without_its_options(tmp_path, monkeypatch):
+    write = Client.write
+
+    async def write_unless_isolated(self, key, value, ext=None):
+        if not during_failover(self.plane.measure_age_s(), "write"):
+            await write(self, key, value)
+
+    monkeypatch.setattr(Client, "write", write_unless_isolated)
+    results, _ = run_drill(tmp_path, lambda *_: False)
+    assert [(fix.action, fix.options) for fix in results.fixes] == [("Wait for a replica", [])]
