@@ -44,6 +44,8 @@ from splitbrain.harness.core.protocols.shards import list_shards
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.reach import REACH_EVENT, Reach
+from splitbrain.harness.core.system_files import FileTarget
+from splitbrain.harness.core.write_samples import IS_SAMPLING
 from splitbrain.harness.run.active_faults import ActiveFaults
 from splitbrain.harness.run.application import Application
 from splitbrain.harness.run.attached_load import FailureWatch, is_any_server_full, recover_without_clients
@@ -67,6 +69,7 @@ from splitbrain.harness.run.overload_watcher import watch_overload
 from splitbrain.harness.run.primary_watcher import PRIMARIES_EVERY_S, PrimaryWatcher
 from splitbrain.harness.run.progress_watcher import ProgressWatcher
 from splitbrain.harness.run.reach import describe_reach
+from splitbrain.harness.run.read_back import ReadBack
 from splitbrain.harness.run.reads_first import ReadsFirst, WriteGate
 from splitbrain.harness.run.rejoin_watcher import RejoinWatcher, probe_node
 from splitbrain.harness.run.settling import MIN_SETTLE_S, PendingFailovers, Settling
@@ -134,6 +137,7 @@ class LoadDriver:
         pool = WritePool(self.sparse_prefix, setup.load_target.passive_reads)
         self.sampler = WriteSampler(pool, self._make_sampling_workers, events, self.plan.op_timeout)
         self.is_sampling = False
+        self.read_back = ReadBack()
         self.follower = NodeFollower(running, events, self._follow_nodes)
         events.listeners.insert(0, self.follower.on_event)  # first, so that the live view knows the name of a new node
         self.fault_workers: dict[Thread, Any] = {}
@@ -201,6 +205,8 @@ class LoadDriver:
         watchers.append(asyncio.create_task(self._find_backends(self.plan.healthy / 2)))
         watchers += [asyncio.create_task(self._stop_at_cap())] if self.plan.urls else []
         watchers += [asyncio.create_task(self.failures.stop_if_hopeless(self.stop_load))] if self.failures is not None else []
+        if self.application is not None and not isinstance(self.loaded.target, FileTarget) and can_sample(self.workload):
+            watchers.append(asyncio.create_task(self.read_back.watch(self._make_sampling_workers, self.plan.healthy, self.stop_load)))
         if self.plan.stop_on_anomaly:
             watchers.append(asyncio.create_task(self._stop_on_violation()))
         elif driver.is_single_round:
@@ -359,7 +365,7 @@ class LoadDriver:
 
     def _make_sampling_workers(self) -> list[ClientWorker]:
         def open_client(node: str) -> Any:
-            return self.setup.client(self.loaded.access(node)._replace(session={}))
+            return self.setup.client(self.loaded.access(node)._replace(session={IS_SAMPLING: True}))
 
         nodes = [] if self.is_paused else self.serving
         return [ClientWorker(self.workload, open_client, node, is_blocking(self.loaded.target.client_class())) for node in nodes]
@@ -414,6 +420,8 @@ class LoadDriver:
             await interpreter.run(_on_nemesis(remaining), self.healer.limit_s + SLACK_S)
         if self.failures is not None and not (self.stop.is_set() or self.healer.lost) and (error := self.failures.find_error()) is not None:
             raise error
+        if self.read_back.error is not None:
+            raise self.read_back.error
         await self.settling.wait_quietly()
         # The wait for the replicas needs a connection too. And old connections may all lead to a primary that never stepped down.
         for client in self.clients if self.was_paused or self._has_deposed_primary() else ():
@@ -506,6 +514,7 @@ class LoadDriver:
             self.application.recovery.observe(op)
         if self.failures is not None:
             self.failures.observe(op)
+        self.read_back.observe(op)
         self.final.observe(op)
         if self.is_sampling:
             self.sampler.pool.observe(op)

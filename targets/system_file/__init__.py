@@ -250,7 +250,7 @@ def build_target_class(path: Path) -> type[DescribedSystem]:
 def _choose_workload_options(file: SystemFile) -> dict[str, dict[str, Any]]:
     if file.cas:
         return {REGISTER: {"cas": True}}
-    if file.read is None and file.listing is not None and "key" not in file.listing.uses:  # each read would fetch the whole list
+    if file.reads_whole_list:  # such reads would slow the application down
         return {WRITE_ONCE: {"reads": 0.0}}
     return {}
 

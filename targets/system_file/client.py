@@ -8,7 +8,9 @@ from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.op import DOUBTFUL_REPLY
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, Result
 from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.write_samples import IS_SAMPLING
 from splitbrain.targets.system_file.items import Items
+from splitbrain.targets.system_file.listing import Listing
 from splitbrain.targets.system_file.replies import CONFLICT, MISSING, OK, to_number
 from splitbrain.targets.system_file.runner import StepResult
 from splitbrain.targets.system_file.steps import Step
@@ -22,6 +24,7 @@ class FileClient:
     def __init__(self, access: Access, items: Items) -> None:
         self.access, self._items = access, items
         self._runner, self._file = items.runner, items.runner.file
+        self._sampled: Listing | None = None
 
     async def open(self) -> None:
         """Do nothing: each step connects by itself."""
@@ -41,8 +44,18 @@ class FileClient:
 
     async def read(self, key: str, ext: Ext = None) -> int | list[int | None] | None:
         """Return the key's value, None if it is missing, or a list if it is there more than once."""
-        values = await self._items.find(self.access, key)
+        if self._file.reads_whole_list and IS_SAMPLING in (self.access.session or {}):
+            values = await self._sample(key)
+        else:
+            values = await self._items.find(self.access, key)
         return values if len(values) > 1 else next(iter(values), None)
+
+    async def _sample(self, key: str) -> list[int | None]:
+        """Answer all reads of a sample from one listing. It need not be proved complete, since a sample only dates a loss."""
+        assert self._items.list_reader is not None
+        if self._sampled is None:
+            self._sampled = await self._items.list_reader.read(self.access)
+        return [item.value for item in self._sampled.by_key.get(key, [])]
 
 
 class CasFileClient(FileClient):

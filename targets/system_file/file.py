@@ -78,6 +78,11 @@ class SystemFile(NamedTuple):
         return self.read is not None and "id" in self.read.uses
 
     @property
+    def reads_whole_list(self) -> bool:
+        """Whether a key can be found only in the list of all items."""
+        return self.read is None and self.listing is not None and "key" not in self.listing.uses
+
+    @property
     def removes_by_id(self) -> bool:
         """Whether `cleanup` needs such ids."""
         return any("id" in step.uses for step in self.cleanup)

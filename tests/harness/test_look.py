@@ -280,3 +280,10 @@ async def test_system_is_broken_if_its_failover_helper_is(monkeypatch, trouble):
     (system,) = detect_systems({"n1": container("db", "postgres", "python3 patroni"), "n2": container("store", "etcd")})
     found = await _inspect_system(SimpleNamespace(nodes=[], site=whole), system, {})
     assert found.wrong == (f"it is already unhealthy: it needs etcd for failovers, and {trouble}" if trouble else "")
+
+
+def test_look_does_not_advise_itself(monkeypatch):
+    monkeypatch.setattr(look_command, "_detect_systems", lambda plan: ProjectReport([], {}))
+    with pytest.raises(SetupError) as refused:
+        look_command.look_command(Plan("", ssh_hosts=["h1"]), as_json=False)
+    assert "`splitbrain look`" not in refused.value.way_out

@@ -12,6 +12,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.masking import clear_secrets, mask
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.workload import WorkloadContext
+from splitbrain.harness.core.write_samples import IS_SAMPLING
 from splitbrain.harness.history.history import History
 from splitbrain.targets.system_file.key_log import KeyLog
 from splitbrain.workloads.write_once import WriteOnceWorkload
@@ -241,6 +242,15 @@ async def test_a_mistake_is_named_before_the_load(notes, tmp_path, changed, says
     assert OTHERS.items() <= notes.titles.items()
     assert notes.titles == OTHERS or "may be left" in str(refusal.value)
     assert not any(token in str(refusal.value) for token in notes.tokens)
+
+
+async def test_a_sample_reads_the_list_once(notes, tmp_path):
+    await notes.start(tmp_path, read=None)
+    notes.titles.popitem()
+    notes.store.requests.clear()
+    client = notes.target.client(notes.client.access._replace(session={IS_SAMPLING: True}))
+    assert [await client.read(f"{RUN}-k{number}") for number in ALL_VALUES] == [*ALL_VALUES[:-1], None]
+    assert [each.path for each in notes.store.requests].count("/notes?page=1") == 1
 
 
 async def test_pages_from_zero_must_be_declared(notes, tmp_path):

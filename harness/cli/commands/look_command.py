@@ -128,7 +128,7 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "
         where = f" in these containers: {format_exclusions(detection.beside.items())}" if detection.beside else ""
         raise SetupError(f"{plan.target} was not detected{where}", "nothing was touched", way_out)
     if not detection.systems and not detection.application:
-        select_only_system(detection, [])
+        select_only_system(detection, [], is_look=True)
     return 0 if not detection.systems or any(not system.wrong for system in detection.systems) else 254
 
 
