@@ -29,13 +29,20 @@ def explain_application(history: History, events: Events, results: Results) -> N
     results.tested["database"] = behind["database"]
     results.tested.get("options", {}).pop("database", None)
     unrecovered = [event for event in events if event["event"] == NOT_RECOVERED and event["node"] in behind["nodes"]]
-    if not unrecovered or NOT_RECOVERED not in results.broken:
-        results.set_reasons(*(_add_database(reason, results.availability) for reason in results.list_reasons()))
-        return
-    reason = _explain_no_recovery(behind, unrecovered, results.availability)
-    if not _has_final_read(history, events):
-        reason = reason.with_detail(f"{reason.detail}; it answered no final read, so lost or doubled writes are unknown")
-    results.set_reasons(reason, *_list_database_nodes(behind, results), *results.list_reasons())
+    reasons = results.list_reasons()
+    if unrecovered and NOT_RECOVERED in results.broken:  # on an overloaded machine, the checker does not count it
+        reasons = [_explain_no_recovery(behind, unrecovered, results.availability), *_list_database_nodes(behind, results), *reasons]
+    else:
+        reasons = [_add_database(reason, results.availability) for reason in reasons]
+    if unrecovered and not _has_final_read(history, events):
+        reasons = [_add_unread(reason) for reason in reasons]
+    results.set_reasons(*reasons)
+
+
+def _add_unread(reason: Reason) -> Reason:
+    if reason.code not in (NOT_RECOVERED, TOO_LONG) or not reason.detail:
+        return reason
+    return reason.with_detail(f"{reason.detail}; no final read succeeded, so lost or doubled writes are unknown")
 
 
 def _explain_no_recovery(behind: Mapping[str, Any], unrecovered: Events, rows: Sequence[FaultCost]) -> Reason:

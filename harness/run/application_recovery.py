@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import re
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
@@ -20,6 +21,7 @@ QUIET_S = 2.0  # a node has recovered if no request has failed for this much lon
 MIN_WAIT_S = 10.0  # a shorter one would take a slow recovery for none
 POLL_S, ANNOUNCE_AFTER_S = 0.1, 8.0
 RECENT_REQUESTS, MIN_FAILURES = 50, 5
+CLASSIFICATION = re.compile(r"^(Definite|Indefinite|UndeclaredReply): ")  # the client's, before the application's own words
 
 
 @dataclass
@@ -132,5 +134,5 @@ class ApplicationRecovery:
 
 def _describe_errors(load: _NodeLoad) -> str:
     errors = Counter(filter(None, load.errors))
-    commonest = errors.most_common(1)[0][0].removeprefix("Indefinite: ").removeprefix("Definite: ")
+    commonest = CLASSIFICATION.sub("", errors.most_common(1)[0][0])
     return f"{errors.total()} of its last {len(load.errors)} requests failed, most often with: {commonest}"

@@ -55,7 +55,8 @@ class Results(msgspec.Struct):
     known              if invalid: a known finding with the same settings, faults and anomalies
     tested             "target", "workload", "nodes" (how many), the target's given "options", "seconds" with faults,
                        "serving": how many nodes have clients, if not all do, and "overrides": an attached system's replaced settings;
-                       "own": the settings that the run took from it; "defect": a defect that the target saw, which explains the violations
+                       "own": the settings that the run took from it; "defect": a defect that the target saw, which explains the violations;
+                       "application" and "database": their names, if the load went to one and the faults to the other
     availability       what each fault, or group of overlapping ones, cost: downtime, failover, rejoin and lost writes
     fixes              if invalid: the system's settings that explain the violations, and what to change
     convergence        if the nodes can dump their data: how the replicas converged

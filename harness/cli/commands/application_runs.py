@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 from functools import partial
 
+import msgspec
+
 from splitbrain.harness.cli.commands.attached_runs import await_startup
-from splitbrain.harness.cli.diagnostics.look import SystemReport, inspect_project
+from splitbrain.harness.cli.diagnostics.look import ProjectReport, SystemReport, inspect_project
 from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.clusters.application_map import ApplicationMap
 from splitbrain.harness.clusters.detection import DetectedSystem
@@ -24,9 +26,9 @@ from splitbrain.harness.core.durations import AssumedSeconds
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
 from splitbrain.harness.core.primary_support import can_name_primary
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.system_files import FileTarget
+from splitbrain.harness.core.system_files import FileTarget, has_toml_suffix
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.store.resolve import get_faulted_plan, make_database, make_target
+from splitbrain.harness.store.resolve import get_faulted_plan, make_database, make_target, request_database
 
 UNTOUCHED = "nothing was touched"
 ALONE_HINT = f"-o {DATABASE_OPTION}={NONE} aims the faults at the application itself"
@@ -75,6 +77,26 @@ def choose_database(plan: Plan) -> SystemReport | None:
         plan.target_options.setdefault("T", application.failover_s)
     _announce(project, report)
     return report
+
+
+def show_database(plan: Plan, detection: ProjectReport) -> None:
+    """If a system file describes an application, report the database behind it, with the file's load."""
+    if not has_toml_suffix(plan.target) or not detection.systems or detection.systems[0].wrong:
+        return
+    request_database(plan)
+    database = choose_database(plan)
+    if database is None:
+        return
+    application = detection.systems[0]
+    database.system = f"{application.system} on {database.system}"
+    database.target, database.workload, database.workloads = application.target, application.workload, application.workloads
+    database.nodes = [*(msgspec.structs.replace(row, role="application") for row in application.nodes), *database.nodes]
+    database.writes += application.writes
+    database.warnings += application.warnings
+    database.entry_points = []
+    detection.systems = [database]
+    for row in database.nodes:
+        detection.beside.pop(row.name, None)
 
 
 def _describes_own_cluster(application: Target) -> bool:

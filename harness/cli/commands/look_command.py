@@ -17,7 +17,7 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.cli.commands.application_runs import choose_database
+from splitbrain.harness.cli.commands.application_runs import choose_database, show_database
 from splitbrain.harness.cli.commands.attached_runs import await_startup
 from splitbrain.harness.cli.commands.copies import provide_copy
 from splitbrain.harness.cli.commands.url_commands import look_at_urls
@@ -56,7 +56,7 @@ from splitbrain.harness.core.target_loading import format_target_options, load_t
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.run.default_load import choose_loss_workload
 from splitbrain.harness.store.plan import Admission, Plan, check_attach, locate_compose_files
-from splitbrain.harness.store.resolve import get_faulted_plan, request_database
+from splitbrain.harness.store.resolve import get_faulted_plan
 
 FAILOVER_MARGINS = {FAILOVER_SCHEDULE: 1.5, COPY_SCHEDULE: 4.0}  # each needs a time limit of this many failover times
 SYSTEM_FILE_HINT = "describe its requests in a system file: docs/guides/application-failover.md"
@@ -95,7 +95,7 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "
     with provide_copy(plan):
         detection = await_startup(plan, inspect, needs_system=False)
         copy = plan.copy
-        _show_database(plan, detection)
+        show_database(plan, detection)
     if wants_scenarios:
         if openapi and not (api and api.document):
             problem = f"{openapi} is no file, and {api.service} serves no OpenAPI document as JSON there without a login" if api else ""
@@ -130,26 +130,6 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "
     if not detection.systems and not detection.application:
         select_only_system(detection, [], is_look=True)
     return 0 if not detection.systems or any(not system.wrong for system in detection.systems) else 254
-
-
-def _show_database(plan: Plan, detection: ProjectReport) -> None:
-    """If a system file describes an application, report the database behind it, with the file's load."""
-    if not has_toml_suffix(plan.target) or not detection.systems or detection.systems[0].wrong:
-        return
-    request_database(plan)
-    database = choose_database(plan)
-    if database is None:
-        return
-    application = detection.systems[0]
-    database.system = f"{application.system} on {database.system}"
-    database.target, database.workload, database.workloads = application.target, application.workload, application.workloads
-    database.nodes = [*(msgspec.structs.replace(row, role="application") for row in application.nodes), *database.nodes]
-    database.writes += application.writes
-    database.warnings += application.warnings
-    database.entry_points = []
-    detection.systems = [database]
-    for row in database.nodes:
-        detection.beside.pop(row.name, None)
 
 
 def _add_system_commands(plan: Plan, system: SystemReport) -> None:
