@@ -34,16 +34,14 @@ class LatencyCosts:
 
     def judge(self, group: Group, cost: FaultCost) -> None:
         """Complete a row, whose `max_outage_s` must be set already."""
-        spans = self._list_spans(group)
-        measured = [self._arrivals.measure(span) for span in spans]
+        measured = [self._arrivals.measure(span) for span in self._list_spans(group)]
         self._enter(cost, measured)
         limits = [self._run.get_limit(fault, "max_latency_s", self._default_s) for fault in group.faults]
         cost.max_latency_s = max((limit_s for limit_s in limits if limit_s is not None), default=self._default_s)
         if cost.max_latency_s is None:
             return
         if _has_limited_outages(group, cost):
-            gaps = [outage.gap for outage in group.outages]
-            measured = [self._arrivals.measure(span, gaps) for span in spans]
+            measured = self._measure_while_up(group)
             if cost.latency is not None and (slowest := _find_slowest(measured)):
                 cost.latency.up_p99_s = _to_seconds(slowest.p99)
         self._apply_limit(group, cost, measured, cost.max_latency_s, has_unlimited_fault=None in limits)
@@ -58,6 +56,16 @@ class LatencyCosts:
             return [Span(self._arrivals.healthy_span.start, window.end)]
         end = max(window.start + MIN_SPAN_NS, *map(get_end, group.faults), *(outage.gap.end for outage in group.outages))
         return [Span(window.start, min(end, window.end)), window]
+
+    def _measure_while_up(self, group: Group) -> list[Experience | None]:
+        gaps = [outage.gap for outage in group.outages]
+        return [self._arrivals.measure(span, gaps) for span in self._list_spans(group)]
+
+    def _would_outage_limit_help(self, group: Group, cost: FaultCost, limit_s: float) -> bool:
+        if not group.outages or cost.max_outage_s is not None:
+            return False
+        slowest = _find_slowest(self._measure_while_up(group))
+        return slowest is not None and slowest.p99 <= limit_s * SECOND
 
     def _enter(self, cost: FaultCost, measured: Sequence[Experience | None]) -> None:
         cost.failed_share = max((round(each.failed_share, 4) for each in measured if each), default=None)
@@ -75,7 +83,7 @@ class LatencyCosts:
         self, group: Group, cost: FaultCost, measured: Sequence[Experience | None], limit_s: float, has_unlimited_fault: bool
     ) -> None:
         limit = f"the latency limit of {format_latency(limit_s)}"
-        outage_hint = OUTAGE_HINT if group.outages and cost.max_outage_s is None else ""
+        outage_hint = OUTAGE_HINT if self._would_outage_limit_help(group, cost, limit_s) else ""
         slowest = _find_slowest(measured)
         answers = list(map(_count_answers, measured))
         if slowest is not None and slowest.p99 > limit_s * SECOND:

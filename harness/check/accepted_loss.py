@@ -28,7 +28,8 @@ from splitbrain.harness.history.history import History
 
 UNDECIDED = "loss-undecided"
 WORKLOAD_HINT = "use --workload set, write-once or list-append"
-MAX_PAUSE_S = 1.0  # lost writes that are this close to a fault, or to each other, have no survivors in between
+MIN_SURVIVING_NS = 500_000_000  # a loss has ended if the writes of this much time after it survived
+MAX_PAUSE_S = 1.0  # lost writes that are this close to each other may be one loss
 
 
 @runtime_checkable
@@ -103,9 +104,8 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
         example = next((anomaly.message for anomaly in rest.anomalies if anomaly.type in types), "")
         return _reject(verdict, f"that loss is accepted, but it does not explain {_count_types(rest, types)}", example)
     statement = _state_loss(losing)
-    if rest.valid is True and _may_be_one_loss(losing):
-        headline = "writes were lost from one fault into the next, and exceed the accepted loss if one of them lost all"
-        return Verdict.unknown(UNDECIDED, headline, hint="leave more time between the faults", facts=verdict.facts, at_end=verdict.at_end)
+    if doubt := _doubt_length(case, losing, losses):
+        return Verdict("unknown", reasons=[doubt], facts=verdict.facts, at_end=verdict.at_end)
     accepted = replace(verdict, valid=rest.valid, broken=[], anomalies=[replace(each, allowed=True) for each in verdict.anomalies])
     accepted.set_reasons(*rest.list_reasons(), Reason(LOSS_ACCEPTED, statement))
     accepted.facts = verdict.facts | {LOSS_ACCEPTED: statement}
@@ -123,6 +123,25 @@ def _explain_excess(row: FaultCost) -> str:
     if row.lost_too_much:
         return f"{row.loss_s:.1f} s of writes is over the accepted loss of {row.max_loss_s:g} s"
     return ""
+
+
+def _doubt_length(case: Case, rows: Sequence[FaultCost], losses: Sequence[Loss]) -> Reason | None:
+    """Return why losses that seem to be within their limits may not be, or None."""
+    if _may_be_one_loss(rows):
+        headline = "writes were lost from one fault into the next, and exceed the accepted loss if one of them lost all"
+        return Reason(UNDECIDED, headline, hint="leave more time between the faults")
+    if losses and _lasts_to_the_end(case, max(loss.ops[1] for loss in losses)):
+        headline = "writes were still being lost when the load ended, so the loss may exceed the accepted one"
+        return Reason(UNDECIDED, headline, hint="let the load go on for longer after the last fault, with --time-limit")
+    return None
+
+
+def _lasts_to_the_end(case: Case, last_lost: int) -> bool:
+    """Return whether the write that was acknowledged at this position was among the last of the load."""
+    outline = case.history.outline
+    final_start = min((phase.start for phase in case.context.phases if phase.name == "final"), default=inf)
+    is_alike = (outline.kind == outline.kind[last_lost]) & (outline.f == outline.f[last_lost]) & (outline.time < final_start)
+    return bool(outline.time[is_alike].max(initial=0) - outline.time[last_lost] < MIN_SURVIVING_NS)
 
 
 def _may_be_one_loss(rows: Sequence[FaultCost]) -> bool:

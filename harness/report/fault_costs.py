@@ -202,7 +202,7 @@ def _list_cells(results: Results, rows: Sequence[FaultCost], in_full: bool) -> l
         "slowest 1 %": lambda row: _format_slowest(row, in_full),
         "new primary": _format_failover,
         "rejoined": _format_rejoin,
-        "lost" if application else "lost writes": lambda row: _format_loss(row) + (OVER_LIMIT if row.lost_too_much else ""),
+        "lost" if application else "lost writes": lambda row: _format_loss(row, has_room=in_full or not application),
         "doubled": lambda row: NOTHING if row.doubled is None else f"{row.doubled:,}",
     }
     columns = [[title, *(label_nodes(format_cell(row), results.names) for row in rows)] for title, format_cell in formats.items()]
@@ -289,13 +289,16 @@ def _format_rejoin(row: FaultCost) -> str:
     return NOTHING if row.rejoined_s is None else _format_seconds(row.rejoined_s)
 
 
-def _format_loss(row: FaultCost) -> str:
+def _format_loss(row: FaultCost, has_room: bool) -> str:
     if row.lost is None:
         return NOTHING
+    text = f"{row.lost:,}"
     if row.lost_in_doubt or row.maybe_lost:
         bounds = f"{row.lost - row.lost_in_doubt:,} to {row.lost + row.maybe_lost:,}"
-        return f"{bounds}, likely {row.lost:,}" if row.lost else bounds
-    return f"{row.lost:,}, over {_round_up(row.lost_over_s)} s" if row.lost_over_s else f"{row.lost:,}"
+        text = f"{bounds}, likely {text}" if row.lost else bounds
+    elif row.lost_over_s and has_room:
+        text += f", over {_round_up(row.lost_over_s)} s"
+    return text + OVER_LIMIT if row.lost_too_much else text
 
 
 def _format_seconds(seconds: float) -> str:

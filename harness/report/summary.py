@@ -196,8 +196,10 @@ def describe_alerts(results: Results) -> Iterator[Part]:
     yield "left behind", _describe_leftovers(results)
     is_split = any(period.to_s is None for period in results.several_primaries)
     primaries = [describe_multiple_primaries(results.several_primaries)]
-    if results.valid is True and results.several_primaries:
-        primaries.append(LASTING_PRIMARIES if is_split else HARMLESS_PRIMARIES)
+    if results.valid is True and is_split:
+        primaries.append(LASTING_PRIMARIES)
+    elif results.valid is True and results.several_primaries and not describe_accepted_loss(results):
+        primaries.append(HARMLESS_PRIMARIES)
     yield "two primaries", primaries
     yield from _describe_lagging_replicas(results, can_catch_up=not is_split and "not-recovered" not in results.broken)
 

@@ -3,7 +3,8 @@
 import pytest
 
 import splitbrain as sb
-from splitbrain.harness.report.summary import describe_headline
+from splitbrain.harness.core.verdict import Primaries
+from splitbrain.harness.report.summary import HARMLESS_PRIMARIES, build_summary_parts, describe_headline
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun, isolate
@@ -52,6 +53,21 @@ def test_every_headline_states_an_accepted_loss(tmp_path, others, valid):
 @pytest.mark.parametrize(("lost", "valid"), [((5, 9), True), ((19, 20), False)])
 def test_a_line_accepts_only_its_own_loss(tmp_path, lost, valid):
     assert check(simulate(lost, max_loss_s=5), tmp_path).valid is valid
+
+
+def test_two_primaries_that_lost_writes_are_not_called_harmless(tmp_path):
+    results = check(simulate((5, 9)), tmp_path, max_loss=5)
+    results.several_primaries = [Primaries(["n1", "n2"], 6, 9)]
+    assert HARMLESS_PRIMARIES not in dict(build_summary_parts(results))["two primaries"]
+
+
+def test_a_loss_does_not_pass_by_being_divided_between_two_faults(tmp_path):
+    assert check(simulate((5, 20)), tmp_path, max_loss=10).valid is not True
+
+
+def test_a_loss_that_only_the_end_of_the_load_stopped_is_not_accepted(tmp_path):
+    run = SimulatedRun().inject("partition", 22, 25, **isolate("n1")).add_load(lambda at, *_: LOSE if at >= 22 else None)
+    assert check(run, tmp_path, max_loss=20).valid == "unknown"
 
 
 def test_an_old_write_is_not_among_the_last_seconds(tmp_path):

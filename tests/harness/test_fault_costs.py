@@ -81,7 +81,8 @@ def test_lost_writes_are_assigned_to_their_faults(tmp_path, troubles, expected):
     assert sum(row.lost for row in results.availability) == results.at_end[0].on_no_node
 
 
-def test_the_limit_of_a_line_reaches_the_history_and_the_replay():
+@pytest.mark.parametrize("limit", ["outage", "latency", "loss"])
+def test_the_limit_of_a_line_reaches_the_history_and_the_replay(limit):
     from splitbrain.harness.core.generators.core import Context
     from splitbrain.nemeses.kill import Kill
     from splitbrain.nemeses.schedule.generator import schedule_generator
@@ -89,9 +90,9 @@ def test_the_limit_of_a_line_reaches_the_history_and_the_replay():
     from splitbrain.nemeses.schedule.record import record_schedule
 
     faults, thread = {"kill": Kill()}, "nemesis:0"
-    line = read_line({"at": 0, "fault": "kill", "max-outage": "2T"}, "line 1", 0, {}, 1, ScheduleContext(faults, 1.5, 30, NODES))
+    line = read_line({"at": 0, "fault": "kill", f"max-{limit}": "2T"}, "line 1", 0, {}, 1, ScheduleContext(faults, 1.5, 30, NODES))
     op, _ = schedule_generator([line], frozenset(), 0, 10**9).op(Context(0, frozenset([thread]), (thread,), {thread: thread}, 0))
-    assert 'max_outage = "3s"' in record_schedule([op, sb.Op(1, 1, thread, "ok", "kill", {"nodes": ["n1"]})], 0, faults)
+    assert f'max_{limit} = "3s"' in record_schedule([op, sb.Op(1, 1, thread, "ok", "kill", {"nodes": ["n1"]})], 0, faults)
 
 
 async def test_a_run_waits_until_each_shard_serves_again():
