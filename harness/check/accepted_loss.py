@@ -23,7 +23,7 @@ from splitbrain.harness.core.durations import parse_limit
 from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, FaultCost
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Reason, Verdict
+from splitbrain.harness.core.verdict import Loss, Reason, Verdict
 from splitbrain.harness.history.history import History
 
 UNDECIDED = "loss-undecided"
