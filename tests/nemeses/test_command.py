@@ -132,7 +132,7 @@ async def test_end_of_run_cancels_a_command():
     [
         ([], '[[line]]\nat = 1\nfault = "command"', '1: the fault "command" needs a command'),
         ([], '[[line]]\nat = 1\nfault = "command"\nrun = "x"\nwhere = "moon"', "where = 'moon' is not a valid value"),
-        ([], '[[line]]\nat = 1\nfault = "command"\nrun = "x"\nlimit = "5m"', "limit = '5m' is out of range"),
+        ([], '[[line]]\nat = 1\nfault = "command"\nrun = "x"\nlimit = "2h"', "limit = '2h' is out of range"),
         ([], '[[line]]\nat = 1\nfault = "command"\nrun = ["x"]', r"run = \['x'\] is not text"),
         (["command"], "", "a command cannot be used in a random schedule"),
     ],
