@@ -51,6 +51,8 @@ class Items:
         self.keys = WrittenKeys()
         self.list_reader = ListReader(runner, self._file.listing, self.keys) if self._file.listing else None
         self._final: dict[str, FinalListing] = {}  # by node
+        self._is_load_over = False
+        self._found_by_filter: dict[str, bool] = {}  # a key that a final `read` found -> whether a list with {key} did too, on any node
         self._refreshes: dict[str, asyncio.Task[None]] = {}
         self._proof_lock = asyncio.Lock()  # one node's added item would disturb another's comparison
         self._added_numbers = itertools.count(1)
@@ -81,6 +83,8 @@ class Items:
             return []
         if final is not None and not listed:
             final.unlisted.add(key)
+        if self._is_load_over and self.list_reader is not None and self.list_reader.is_filtered:
+            self._found_by_filter[key] = bool(listed) or self._found_by_filter.get(key, False)
         return [item.value for item in listed] if len(listed) > 1 else [found.value]
 
     async def read(self, access: Access, key: str, item_id: ItemId | None) -> Item | None:
@@ -107,6 +111,7 @@ class Items:
 
     async def prepare_final_reads(self, accesses: Sequence[Access]) -> None:
         """Log in anew, and read each node's list. That may take longer than any single operation is allowed to."""
+        self._is_load_over = True
         for access in accesses:
             self.runner.sessions.discard(access, time.monotonic())
         if self.list_reader is not None and not self.list_reader.is_filtered:
@@ -114,6 +119,8 @@ class Items:
 
     def explain_partial_list(self) -> str:
         """Return why no node's list has shown all of the run's items to the final reads, or "" if one has."""
+        if missed := [key for key, is_found in self._found_by_filter.items() if not is_found]:
+            return f"`list` lacks {format_count(len(missed), 'item')} that `read` finds; check that the server filters it by {{key}}"
         problem = ""
         for final in self._final.values():
             if final.doubt:

@@ -137,6 +137,8 @@ class ListReader:
         return frozenset(item._replace(copy=copy) for item, count in counts.items() for copy in range(count))
 
     def _list_entries(self, result: StepResult) -> list[Any]:
+        if self._is_empty_hal_page(result):
+            return []
         if "items" in self._step.finds:
             entries = result.extract(self._step, "items")
         elif result.reply.unit == "exit" and not isinstance(result.reply.document, list):
@@ -148,6 +150,13 @@ class ListReader:
         if not isinstance(entries, list):
             raise UnreadableReply("list", "items", StepError(f"finds {shorten_value(entries)}, which is not a list"), result.reply)
         return entries
+
+    def _is_empty_hal_page(self, result: StepResult) -> bool:
+        """Return whether this is a page in the format HAL, as from Spring, which has no `_embedded` if it has no items."""
+        items, document = self._step.finds.get("items"), result.reply.document
+        if items is None or not items.json.startswith("_embedded."):
+            return False
+        return isinstance(document, dict) and "_links" in document and "_embedded" not in document
 
     def _parse_item(self, entry: Any, page: StepResult, is_paged: bool) -> Item:
         step, result = self._step, page._replace(reply=to_item_reply(entry, page.reply))

@@ -22,6 +22,7 @@ from splitbrain.targets.system_file.client import CasFileClient
 from splitbrain.targets.system_file.commands import NOT_FOUND_EXIT_CODES
 from splitbrain.targets.system_file.housekeeping import Housekeeper
 from splitbrain.targets.system_file.item_rehearsal import WrongIds, check_item, check_list
+from splitbrain.targets.system_file.item_removal import ForeignItem
 from splitbrain.targets.system_file.items import Items
 from splitbrain.targets.system_file.replies import OK
 from splitbrain.targets.system_file.runner import UndeclaredReply, UnreadableReply, name_node
@@ -107,6 +108,8 @@ class Rehearsal:
             other_way = 'id.header = "Location"' if (error.step, error.part) == ("write", "id") else f"{error.part}.regex = '(...)'"
             ways = f'{error.part} = "JSON.PATH"' + ("" if error.part == "items" else f" or {other_way}")
             return self._file.make_error(str(error), f"the answer was {error.reply.describe()}; set {ways} in `{error.step}`")
+        if isinstance(error, ForeignItem):
+            return self._file.make_error(str(error), 'correct that path, or name the id that it takes, as in id = "number"')
         if isinstance(error, LoginFailed):
             usual_hint = "check its user and password; a step of `setup` that creates the user needs login = false"
             return self._file.make_error(f"`login` {error.problem}", error.hint or usual_hint)
