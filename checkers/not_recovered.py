@@ -58,6 +58,10 @@ class NotRecovered:
         if anomalies and _was_machine_overloaded(context):
             headline = f"{', '.join(down_nodes)} did not recover in time, but the machine was overloaded"
             return Verdict.unknown("recovery-undecided", headline, anomalies[0].witness["says"], OVERLOAD_HINT)
+        waits = [event for event in context.events if event.get("event") == "not-recovered"]
+        if anomalies and all("doubt" in wait for wait in waits):
+            headline = f"requests to {', '.join(down_nodes)} still failed at the end, but {waits[0]['doubt']}"
+            return Verdict.unknown("recovery-undecided", headline, waits[0]["says"], waits[0]["hint"])
         if anomalies:
             return Verdict(False, anomalies=anomalies, counts={"not-recovered": len(anomalies)})
         if not context.is_run:

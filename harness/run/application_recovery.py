@@ -22,6 +22,10 @@ MIN_WAIT_S = 10.0  # a shorter one would take a slow recovery for none
 POLL_S, ANNOUNCE_AFTER_S = 0.1, 8.0
 RECENT_REQUESTS, MIN_FAILURES = 50, 5
 CLASSIFICATION = re.compile(r"^(Definite|Indefinite|UndeclaredReply): ")  # the client's, before the application's own words
+THROTTLED = re.compile(r"\bstatus 429\b")
+# Why failures prove nothing, and what to do about it.
+RATE_LIMIT = {"doubt": "it limits the rate of requests", "hint": "raise that limit for the test, or lower --rate"}
+RARE_FAILURES = {"doubt": "too few to be sure that a fault is the cause", "hint": "a smaller pool shows a broken connection more clearly"}
 
 
 @dataclass
@@ -119,14 +123,26 @@ class ApplicationRecovery:
             waited_s = self._measure_wait_s()
             broken = [node for node in failing if self._is_failing_now(self._nodes[node])]
             if broken and waited_s >= self._choose_limit_s():
-                return [{"node": node, "waited_s": round(waited_s, 1), "says": _describe_errors(self._nodes[node])} for node in broken]
-            if self._now() - began >= 2 * self.limit_s * SECOND:  # the database is down too, or errors are rare: the checkers decide
-                break
+                return [self._describe_node(node, waited_s) for node in broken]
+            if self._now() - began >= 2 * self.limit_s * SECOND:
+                if waited_s < self.limit_s:  # the database was down too: the checkers decide
+                    break
+                return [RARE_FAILURES | self._describe_node(node, waited_s) for node in failing if self._fails_rarely(self._nodes[node])]
             if waited_s >= ANNOUNCE_AFTER_S and not is_announced:
                 say(f"requests to {', '.join(failing)} still fail; waiting up to {self._choose_limit_s():.0f} s")
                 is_announced = True
             await asyncio.sleep(POLL_S)
         return []
+
+    def _describe_node(self, node: str, waited_s: float) -> dict[str, Any]:
+        load = self._nodes[node]
+        fields = {"node": node, "waited_s": round(waited_s, 1), "says": _describe_errors(load)}
+        other_errors = [error for error in load.errors if error and not THROTTLED.search(error)]
+        is_throttled = len(other_errors) < min(MIN_FAILURES, load.recent_failures)
+        return fields | RATE_LIMIT if is_throttled else fields
+
+    def _fails_rarely(self, load: _NodeLoad) -> bool:
+        return load.recent_failures > 0 and load.wrote_at > self._faulted_at
 
     def _is_failing_now(self, load: _NodeLoad) -> bool:
         return self._now() - load.failed_at < SECOND and load.recent_failures >= MIN_FAILURES

@@ -168,6 +168,22 @@ def test_one_broken_connection_of_four_counts_only_if_the_fault_broke_it(tmp_pat
     assert results.broken == ([] if was_always_so else ["not-recovered"])
 
 
+def test_one_broken_connection_of_fifteen_is_not_valid(tmp_path):
+    turns = itertools.count()
+    results, _ = run_drill(tmp_path, lambda age_s, _: age_s >= 0 and next(turns) % 15 == 0)
+    assert (results.valid, results.reasons[0].code) == ("unknown", "recovery-undecided")
+
+
+def test_rate_limit_is_not_taken_for_a_broken_pool(tmp_path):
+    def throttle(age_s, operation):
+        if age_s > 1:
+            raise Indefinite("status 429 (Request was throttled)")
+
+    results, _ = run_drill(tmp_path, throttle)
+    assert results.valid == "unknown"
+    assert "--rate" in make_report(results).format_run(False)
+
+
 def test_application_is_not_blamed_while_the_database_is_down(tmp_path):
     results, events = run_drill(tmp_path, for_good, for_good)
     assert results.valid is False
