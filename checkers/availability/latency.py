@@ -68,14 +68,14 @@ class Arrivals:
         self._streams = [stream for service in services for stream in _list_streams(service)]
         self._has_failed = np.zeros(len(self._requests.start), np.bool_)
         self._has_failed[self._requests.drop_answered(np.flatnonzero(~self._requests.is_served))] = True
-        self._last_start = max((int(stream.starts[-1]) for stream in self._streams), default=0)
+        self._load_end = _find_load_end(services)
         first = min((int(service.served_at[0]) for service in services if len(service.served)), default=0)
-        end = min(self._observation.first_fault, self._last_start)
+        end = min(self._observation.first_fault, self._load_end)
         self.healthy_span = Span(first + min(MAX_WARM_UP_NS, round(MAX_WARM_UP_SHARE * (end - first))), end)
 
     def measure(self, span: Span, excluded: Iterable[Span] = ()) -> Experience | None:
         """Return how the arrivals within the span fared, or None if nobody asked. Requests that touch an excluded time do not count."""
-        end = min(span.end, self._last_start)
+        end = min(span.end, self._load_end)
         if end <= span.start:
             return None
         times = np.arange(span.start, end, max(ARRIVAL_INTERVAL_NS, (end - span.start) // MAX_ARRIVALS), dtype=np.int64)
@@ -116,6 +116,17 @@ class Arrivals:
         is_cut_off = bool(weight[gave_up].sum() > TAIL * cumulative[-1])
         answers = 1 + int(np.count_nonzero(np.diff(request[~failed])))
         return Experience(failed_share, answers, int(latency[median]), int(latency[p99]), is_cut_off, int(request[p99]))
+
+
+def _find_load_end(services: Sequence[Service]) -> int:
+    """Return when a client first became free after the last request was sent. Until then, all may have been waiting."""
+    requests = services[0].requests
+    members = np.concatenate([service.members for service in services])
+    if not len(members):
+        return 0
+    ends = requests.end[members]
+    last_start = requests.start[members].max()
+    return int(ends[ends >= last_start].min(initial=ends.max()))
 
 
 def _list_streams(service: Service) -> list[_Stream]:

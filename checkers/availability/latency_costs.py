@@ -45,6 +45,24 @@ class LatencyCosts:
             if cost.latency is not None and (slowest := _find_slowest(measured)):
                 cost.latency.up_p99_s = _to_seconds(slowest.p99)
         self._apply_limit(group, cost, measured, cost.max_latency_s, has_unlimited_fault=None in limits)
+        if not cost.too_slow:
+            for limit_s in sorted({limit_s for limit_s in limits if limit_s is not None and limit_s < cost.max_latency_s}):
+                self._apply_lower_limit(group, cost, limits, limit_s)
+
+    def _apply_lower_limit(self, group: Group, cost: FaultCost, limits: Sequence[float | None], limit_s: float) -> None:
+        """Doubt a row that was too slow while no fault allowed that. It is no violation, since such a fault may have had late effects."""
+        own: list[Span] = []
+        excused = [outage.gap for outage in group.outages] if _has_limited_outages(group, cost) else []
+        for fault, fault_limit_s in zip(group.faults, limits, strict=True):
+            span = Span(fault.start, max(fault.start + MIN_SPAN_NS, get_end(fault)))
+            if fault_limit_s is None or fault_limit_s > limit_s:
+                excused.append(span)
+            else:
+                own.append(span)
+        measured = self._arrivals.measure(Span(own[0].start, max(span.end for span in own)), excused)
+        if measured is not None and measured.p99 > limit_s * SECOND:
+            headline = f"the latency limit of {format_latency(limit_s)} was exceeded, but a fault with a higher limit took part"
+            self._doubt(headline, cost, "give each of these lines the same max_latency, or leave time between them")
 
     def _list_spans(self, group: Group) -> list[Span]:
         """Return the time of the faults with their outages, and the whole window.

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from itertools import pairwise
 from math import inf
 from typing import Protocol, runtime_checkable
 
@@ -17,7 +16,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.budget import Job, run_jobs
 from splitbrain.harness.check.case import AVAILABILITY, Case, CheckRequest
-from splitbrain.harness.check.fault_costs import add_losses
+from splitbrain.harness.check.fault_costs import FaultLoss, add_losses
 from splitbrain.harness.check.protocol import CheckContext, Checker
 from splitbrain.harness.core.durations import parse_limit
 from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, FaultCost
@@ -28,7 +27,7 @@ from splitbrain.harness.history.history import History
 
 UNDECIDED = "loss-undecided"
 WORKLOAD_HINT = "use --workload set, write-once or list-append"
-MIN_SURVIVING_NS = 500_000_000  # a loss has ended if the writes of this much time after it survived
+MIN_SURVIVING_NS = 500_000_000  # a loss has a known length if the writes of this much time before and after it survived
 MAX_PAUSE_S = 1.0  # lost writes that are this close to each other may be one loss
 
 
@@ -92,7 +91,7 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
         rows = [FaultCost("", [], 0.0, None, max_loss_s=parse_limit("max_loss", case.context.max_loss))]
     if not rows:
         return _reject(verdict, "only a fault may lose writes") if losses else verdict
-    add_losses(rows, losses)
+    fault_losses = add_losses(rows, losses, case.history)
     losing = [row for row in rows if row.lost]
     if objection := next(filter(None, map(_explain_excess, losing)), ""):
         return _reject(verdict, objection)
@@ -103,8 +102,8 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
         types = rest.broken or list(rest.counts)
         example = next((anomaly.message for anomaly in rest.anomalies if anomaly.type in types), "")
         return _reject(verdict, f"that loss is accepted, but it does not explain {_count_types(rest, types)}", example)
-    statement = _state_loss(losing)
-    if doubt := _doubt_length(case, losing, losses):
+    statement = _state_loss(losing, len(fault_losses))
+    if doubt := _doubt_limits(case, fault_losses) or _doubt_age(case, losing, losses) or _doubt_length(case, losses):
         return Verdict("unknown", reasons=[doubt], facts=verdict.facts, at_end=verdict.at_end)
     accepted = replace(verdict, valid=rest.valid, broken=[], anomalies=[replace(each, allowed=True) for each in verdict.anomalies])
     accepted.set_reasons(*rest.list_reasons(), Reason(LOSS_ACCEPTED, statement))
@@ -125,33 +124,67 @@ def _explain_excess(row: FaultCost) -> str:
     return ""
 
 
-def _doubt_length(case: Case, rows: Sequence[FaultCost], losses: Sequence[Loss]) -> Reason | None:
-    """Return why losses that seem to be within their limits may not be, or None."""
-    if _may_be_one_loss(rows):
+def _doubt_limits(case: Case, losses: Sequence[FaultLoss]) -> Reason | None:
+    """Return why losses that are within the limits of their rows may exceed that of the fault that caused them, or None."""
+    failover_s = next((event.get("T", 1.0) for event in case.context.events if event["event"] == "failover"), 1.0)
+    default_s = parse_limit("max_loss", case.context.max_loss, failover_s) or 0.0
+    for loss in losses:
+        if loss.injection is not None and loss.exceeds(_get_limit(loss.injection, default_s)):
+            headline = f"the loss is accepted for an overlapping fault, but not for its likeliest cause, the fault {loss.injection.f}"
+            hint = "give each of these lines the same max_loss, or leave time between them"
+            return Reason(UNDECIDED, headline, f"that was when {loss.row.occasion}", hint)
+    if _may_be_one_loss(losses):
         headline = "writes were lost from one fault into the next, and exceed the accepted loss if one of them lost all"
         return Reason(UNDECIDED, headline, hint="leave more time between the faults")
-    if losses and _lasts_to_the_end(case, max(loss.ops[1] for loss in losses)):
-        headline = "writes were still being lost when the load ended, so the loss may exceed the accepted one"
-        return Reason(UNDECIDED, headline, hint="let the load go on for longer after the last fault, with --time-limit")
     return None
 
 
-def _lasts_to_the_end(case: Case, last_lost: int) -> bool:
-    """Return whether the write that was acknowledged at this position was among the last of the load."""
+def _get_limit(injection: Op, default_s: float) -> float:
+    return float(injection.value.get("max_loss_s", default_s)) if isinstance(injection.value, dict) else default_s
+
+
+def _doubt_age(case: Case, rows: Sequence[FaultCost], losses: Sequence[Loss]) -> Reason | None:
+    """Return a reason if lost writes were still read when they were older than the limit, and a later fault may have lost them."""
+    row_of = {injection: row for row in rows for injection in row.ops}
+    for loss in losses:
+        if not loss.candidates or (row := row_of.get(loss.candidates[0])) is None:
+            continue
+        too_old_s = loss.acknowledged_s[1] + max(row.max_loss_s or 0.0, MAX_PAUSE_S)
+        latest = case.history.ops[max(set(loss.candidates).intersection(row.ops))]
+        if loss.between_s[0] > too_old_s and latest.time / 1e9 > too_old_s:
+            headline = f"the fault {latest.f} may have lost writes that were older than the accepted loss"
+            return Reason(UNDECIDED, headline, f"that was when {row.occasion}", "leave time between the faults")
+    return None
+
+
+def _doubt_length(case: Case, losses: Sequence[Loss]) -> Reason | None:
+    """Return a reason if only the beginning or the end of the load has kept a loss short, or None."""
+    if not losses:
+        return None
     outline = case.history.outline
+    first_lost, last_lost = min(loss.ops[0] for loss in losses), max(loss.ops[1] for loss in losses)
     final_start = min((phase.start for phase in case.context.phases if phase.name == "final"), default=inf)
     is_alike = (outline.kind == outline.kind[last_lost]) & (outline.f == outline.f[last_lost]) & (outline.time < final_start)
-    return bool(outline.time[is_alike].max(initial=0) - outline.time[last_lost] < MIN_SURVIVING_NS)
+    acknowledged_at = outline.time[is_alike]
+    if acknowledged_at.max(initial=0) - outline.time[last_lost] < MIN_SURVIVING_NS:
+        headline = "writes were still being lost when the load ended, so the loss may exceed the accepted one"
+        return Reason(UNDECIDED, headline, hint="let the load go on for longer after the last fault, with --time-limit")
+    if outline.time[first_lost] - acknowledged_at.min() < MIN_SURVIVING_NS:
+        headline = "even the first writes of the load were lost, so the fault may lose more than is accepted"
+        return Reason(UNDECIDED, headline, hint="let the load run for longer than the accepted loss before the first fault, with --healthy")
+    return None
 
 
-def _may_be_one_loss(rows: Sequence[FaultCost]) -> bool:
-    """Return whether the losses of several rows adjoin, and are too long together. How they are divided is then only a guess."""
-    stretches = sorted((row.lost_from_s or 0.0, row.lost_over_s or 0.0, row.max_loss_s or 0.0) for row in rows)
-    since_s = inf
-    for (from_s, over_s, limit_s), (next_from_s, next_over_s, next_limit_s) in pairwise(stretches):
-        adjoins = next_from_s <= from_s + over_s + MAX_PAUSE_S
-        since_s = min(since_s, from_s) if adjoins else inf
-        if next_from_s + next_over_s - since_s > max(limit_s, next_limit_s):
+def _may_be_one_loss(losses: Sequence[FaultLoss]) -> bool:
+    """Return whether the losses of several faults adjoin, and are too long together. How they are divided is then only a guess."""
+    since_s = until_s = -inf
+    limit_s = 0.0
+    for loss in sorted(losses, key=lambda loss: loss.first_s):
+        if loss.first_s > until_s + MAX_PAUSE_S:
+            since_s, limit_s = loss.first_s, 0.0
+        until_s = max(until_s, loss.last_s)
+        limit_s = max(limit_s, loss.row.max_loss_s or 0.0)
+        if round(until_s - since_s, 3) > limit_s:
             return True
     return False
 
@@ -173,12 +206,12 @@ def _find_losable_period(row: FaultCost, limit_s: float) -> tuple[float, float]:
     return row.from_s - limit_s, inf if row.to_s is None else row.to_s + limit_s
 
 
-def _state_loss(rows: Sequence[FaultCost]) -> str:
+def _state_loss(rows: Sequence[FaultCost], fault_count: int) -> str:
     if not rows:
         return "accepted loss: writes that were read, but never acknowledged"
     worst = max(rows, key=lambda row: row.loss_s or 0.0)
     writes = format_count(sum(row.lost or 0 for row in rows), "acknowledged write")
     length = f"{worst.loss_s:.1f} s (limit {worst.max_loss_s:g} s)"
-    if len(rows) > 1:
-        return f"accepted loss: {writes} under {len(rows)} faults, each time within {length}"
+    if fault_count > 1:
+        return f"accepted loss: {writes} under {fault_count} faults, each time within {length}"
     return f"accepted loss: {writes} in {length}" + (f" when {worst.occasion}" if worst.occasion else "")

@@ -8,17 +8,42 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Sequence
+from typing import NamedTuple
 
 import msgspec
 
 from splitbrain.harness.check.case import Case
+from splitbrain.harness.check.loss_windows import LAG_NS
 from splitbrain.harness.core.behind import find_behind_event
 from splitbrain.harness.core.fault_costs import NO_FAULT, NO_FAULT_OCCASION, FaultCost
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Loss
+from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import Results
 
 MAX_IN_FLIGHT_S = 0.1
 MAX_LAST_WRITE_AGE_S = 1.0  # if the last lost write is older when its fault begins, later writes have survived
+
+
+class FaultLoss(NamedTuple):
+    """The lost writes whose likeliest cause is one fault of a row, and when the first and the last were acknowledged."""
+
+    row: FaultCost
+    injection: Op | None
+    first_s: float
+    last_s: float
+
+    @property
+    def length_s(self) -> float:
+        """The seconds of writes that were lost."""
+        fault_s = max(self.row.from_s, self.injection.time / 1e9 if self.injection else 0.0)
+        # Who accepts losing the last 5 s of writes does not accept losing one write that is a minute old.
+        is_old = self.last_s < fault_s - MAX_LAST_WRITE_AGE_S
+        return round((fault_s if is_old else self.last_s) - self.first_s, 3)
+
+    def exceeds(self, limit_s: float) -> bool:
+        """Return whether it is over a limit. A single write takes no time, but exceeds a limit of 0."""
+        return self.length_s > limit_s or limit_s == 0
 
 
 def add_fault_costs(case: Case, results: Results) -> None:
@@ -30,7 +55,7 @@ def add_fault_costs(case: Case, results: Results) -> None:
         return
     if behind := find_behind_event(case.context.events):
         results.tested["application"] = behind["application"]
-    _add_counted_losses(results)
+    _add_counted_losses(results, case.history)
     if doubled and results.availability:
         _add_doubled(results.availability, _list_completion_times(case, doubled[0]))
 
@@ -52,7 +77,7 @@ def _add_doubled(rows: list[FaultCost], times_s: Sequence[float]) -> None:
         row.doubled = counts[position]
 
 
-def _add_counted_losses(results: Results) -> None:
+def _add_counted_losses(results: Results, history: History) -> None:
     counted = [each for each in results.at_end if each.of != "keys"]  # a register shows only the latest write of each key
     losses = [loss for each in counted for loss in each.lost]
     if not results.availability or not counted:
@@ -62,11 +87,11 @@ def _add_counted_losses(results: Results) -> None:
     if not losses and any(each.on_some_nodes or each.unread for each in counted):  # "0" would say that all is well
         return
     if all(loss.candidates is not None for loss in losses):
-        add_losses(results.availability, losses)
+        add_losses(results.availability, losses, history)
 
 
-def add_losses(rows: list[FaultCost], losses: Sequence[Loss]) -> None:
-    """Count each loss in the row of its likeliest cause, and compare it with that row's limit."""
+def add_losses(rows: list[FaultCost], losses: Sequence[Loss], history: History) -> list[FaultLoss]:
+    """Count each loss in the row of its likeliest cause, and compare it with that row's limit. Return what each fault lost."""
     is_first_row_added = bool(rows[0].ops)
     if is_first_row_added:
         rows.insert(0, FaultCost(NO_FAULT, [], 0.0, rows[0].from_s, occasion=NO_FAULT_OCCASION))
@@ -78,30 +103,43 @@ def add_losses(rows: list[FaultCost], losses: Sequence[Loss]) -> None:
             rows[likeliest].lost_in_doubt += loss.count
         for position in others:
             rows[position].maybe_lost += loss.count
+    fault_losses: list[FaultLoss] = []
     for position, row in enumerate(rows):
         row.lost = sum(loss.count for loss in counted[position])
-        if times := [time_s for loss in counted[position] for time_s in loss.acknowledged_s]:
-            _measure_loss(row, min(times), max(times))
+        if own := _divide_among_faults(row, counted[position], history):
+            _measure_loss(row, own)
+            fault_losses += own
     if is_first_row_added and not rows[0].lost:
         del rows[0]
+    return fault_losses
 
 
-def _measure_loss(row: FaultCost, first_s: float, last_s: float) -> None:
-    row.lost_from_s, row.lost_over_s = first_s, round(last_s - first_s, 3)
-    # Who accepts losing the last 5 s of writes does not accept losing one write that is a minute old.
-    is_old = last_s < row.from_s - MAX_LAST_WRITE_AGE_S
-    row.loss_s = round(row.from_s - first_s, 3) if is_old else row.lost_over_s
+def _divide_among_faults(row: FaultCost, losses: Sequence[Loss], history: History) -> list[FaultLoss]:
+    """Divide a row's losses. One long fault, such as slow links, may join several failovers in a row."""
+    times: dict[int | None, list[float]] = defaultdict(list)
+    for loss in losses:
+        likeliest = next((injection for injection in loss.candidates or () if injection in row.ops), None)
+        times[likeliest] += loss.acknowledged_s
+    return [FaultLoss(row, None if index is None else history.ops[index], min(own), max(own)) for index, own in times.items()]
+
+
+def _measure_loss(row: FaultCost, losses: Sequence[FaultLoss]) -> None:
+    row.lost_from_s = min(loss.first_s for loss in losses)
+    row.lost_over_s = round(max(loss.last_s for loss in losses) - row.lost_from_s, 3)
+    longest = max(losses, key=lambda loss: loss.length_s)
+    row.loss_s = longest.length_s
     if row.max_loss_s is not None:
-        row.lost_too_much = row.loss_s > row.max_loss_s or row.max_loss_s == 0
+        row.lost_too_much = longest.exceeds(row.max_loss_s)
 
 
 def _list_candidate_rows(rows: Sequence[FaultCost], loss: Loss) -> list[int]:
     """Return the positions of the rows that may answer for a loss, the likeliest first. Row 0 is that of no fault."""
+    present_s = max(loss.acknowledged_s[1] + MAX_IN_FLIGHT_S, loss.between_s[0] - LAG_NS / 1e9)
     row_of: dict[int, int] = {}
     for position, row in enumerate(rows):
         for injection in row.ops:
-            # A rolling restart has a row for each node. The turn with which the loss ended answers for it.
-            if injection not in row_of or row.from_s <= loss.acknowledged_s[1] + MAX_IN_FLIGHT_S:
+            # A rolling restart has a row for each node. The turn in which the writes were last acknowledged or read answers for them.
+            if injection not in row_of or row.from_s <= present_s:
                 row_of[injection] = position
     positions = list(dict.fromkeys(row_of[injection] for injection in loss.candidates or () if injection in row_of))
     return [0, *positions] if loss.may_need_no_fault or not positions else positions

@@ -147,3 +147,45 @@ def test_a_run_chooses_a_workload_that_counts_losses_and_refuses_others(tmp_path
     assert set_up(Plan("quorum_store", schedule=str(schedule))).workload.name == "set"
     with pytest.raises(sb.UsageError, match="cannot count"):
         set_up(Plan("quorum_store", workload="register", max_loss="2s")).make_workload(NODES, "run")
+
+
+def lose(run, *spans):
+    return run.add_load(lambda at, *_: LOSE if any(start <= at < end for start, end in spans) else None)
+
+
+def test_an_early_fault_that_loses_everything_is_not_accepted(tmp_path):
+    run = lose(SimulatedRun().inject("kill", 4, 6, nodes=NODES), (0, 4))
+    assert check(run, tmp_path, max_loss=5).valid == "unknown"
+
+
+@pytest.mark.parametrize(("is_rolling", "valid"), [(False, "unknown"), (True, False)])
+def test_a_long_fault_does_not_make_an_old_write_recent(tmp_path, is_rolling, valid):
+    run = SimulatedRun()
+    if is_rolling:
+        turns = {node: {"began_after_s": 7 * turn, "ended_after_s": 7 * turn + 7} for turn, node in enumerate(NODES)}
+        run.inject("rolling", 5, 26, nodes=NODES, evidence={"nodes": turns})
+    else:
+        run.inject("delay", 5, 26, nodes=["n2"]).inject("kill", 20, 22, nodes=NODES)
+    lose(run, (6, 7)).add_call(18, 18.1, 999, "read", None, "n1", result=list_added(run, 18.1))
+    assert check(run, tmp_path, max_loss=5).valid == valid
+
+
+@pytest.mark.parametrize(
+    ("delay", "kill", "option", "valid"),
+    [
+        ({"max_loss_s": 5}, {}, "", "unknown"),
+        ({}, {"max_loss_s": 0}, "5s", "unknown"),
+        ({"max_loss_s": 5}, {}, "1T", "unknown"),
+        ({"max_loss_s": 5}, {}, "2T", True),
+        ({}, {"max_loss_s": 5}, "", True),
+    ],
+)
+def test_a_fault_does_not_borrow_the_limit_of_an_overlapping_one(tmp_path, delay, kill, option, valid):
+    run = SimulatedRun(T=1.5).inject("delay", 5, 26, nodes=["n2"], **delay).inject("kill", 20, 22, nodes=NODES, **kill)
+    assert check(lose(run, (17.5, 20)), tmp_path, max_loss=option).valid == valid
+
+
+@pytest.mark.parametrize(("lost", "valid"), [([(7.5, 8), (13.5, 14)], True), ([(5, 9), (9.8, 14)], "unknown")])
+def test_each_fault_of_a_row_has_its_own_loss(tmp_path, lost, valid):
+    run = SimulatedRun().inject("delay", 2, 26, nodes=["n2"]).inject("kill", 8, 9, nodes=NODES).inject("kill", 14, 15, nodes=NODES)
+    assert check(lose(run, *lost), tmp_path, max_loss=5).valid == valid

@@ -147,3 +147,16 @@ def test_spare_clients_see_the_end_of_an_outage_in_which_requests_hang(tmp_path,
     run.ops += simulate_generator(SpareClients(load, timeout_s), complete, clients=2 + count_spare_clients(timeout_s))
     outage = check(run, tmp_path).availability[-1].writes
     assert abs(outage.down_s - down_s) <= outage.precision_s < 0.5
+
+
+@pytest.mark.parametrize("fate", [12.0, HANG])
+def test_requests_that_wait_until_the_load_has_ended_count(tmp_path, fate):
+    run = SimulatedRun().inject("delay", START, 28, nodes=["n1"])
+    run.add_load(lambda at, *_: fate if at >= 20 else None, rate=200, timeout_s=12.0)
+    assert check(run, tmp_path, max_latency="500ms").valid is False
+
+
+@pytest.mark.parametrize(("start", "end", "valid"), [(8, 9, True), (18, 19, "unknown")])
+def test_a_higher_latency_limit_covers_only_the_time_of_its_own_fault(tmp_path, start, end, valid):
+    run = simulate("slow for a moment", max_latency_s=0.1).inject("slow_cpu", start, end, nodes=["n2"], max_latency_s=2)
+    assert check(run, tmp_path).valid == valid
