@@ -34,6 +34,8 @@ def advise_on_violation(results: Results, example: Anomaly | None) -> str:
         return "confirm the assumption above; if it is wrong for your system, check again with the option that it names"
     if example.failed:
         return "find out whether that failed write can have taken effect: if so, the client is wrong; if not, the system is"
+    if example.type == "duplicate-element" and "application" in results.tested:
+        return "look for a retry in the application, its driver or a proxy, and make it safe with an idempotency key"
     if remedy := _advise_on_known_remedy(results):
         return remedy
     if example.type == "lost-write" and _lost_data_while_all_down(results):

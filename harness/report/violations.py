@@ -186,10 +186,22 @@ def _name_lost_data(results: Results) -> list[str]:
 
 def _write_type_headline(results: Results, type_: str) -> str:
     """Describe the worst type, with the number of transactions or reads that were checked if there is room."""
+    if type_ == "duplicate-element" and "application" in results.tested and any(row.doubled for row in results.availability):
+        return _describe_doubled_writes(results)
     headline = _describe_type(results, type_, among=True)
     if len(headline) > MAX_HEADLINE_CHARS and _format_transaction_count(results, type_):
         return _describe_type(results, type_)
     return headline
+
+
+def _describe_doubled_writes(results: Results) -> str:
+    """Say how many writes an application doubled, and under which fault if there is only one."""
+    rows = [row for row in results.availability if row.doubled]
+    count = results.counts["duplicate-element"]
+    headline = f"{results.tested['application']} stored {format_count(count, 'write')} more than once"
+    if rows[0].doubled == count and rows[0].occasion:
+        return f"{headline} when {describe_occasion(rows[0])}"
+    return f"{headline} (duplicate-element)"
 
 
 def list_violated_types(results: Results) -> list[str]:

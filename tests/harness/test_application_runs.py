@@ -10,7 +10,7 @@ import pytest
 from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import read_and_check
 from splitbrain.harness.clusters.attached.run_data import tidy_cluster
-from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.errors import Definite, Indefinite, SetupError
 from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.containers import Instance
@@ -254,3 +254,26 @@ def test_writes_that_the_failover_lost_get_the_fix_of_the_database_without_its_o
     monkeypatch.setattr(Client, "write", write_unless_isolated)
     results, _ = run_drill(tmp_path, lambda *_: False)
     assert [(fix.action, fix.options) for fix in results.fixes] == [("Wait for a replica", [])]
+
+
+def test_application_that_returns_no_write_is_refused_before_any_fault(tmp_path, monkeypatch):
+    async def forget_at_api(client, key, ext=None):
+        return None if client.options["fails"] is for_good else client.options["data"].get(key)
+
+    monkeypatch.setattr(Client, "read", forget_at_api)
+    with pytest.raises(SetupError, match="does not return what was written"):
+        run_drill(tmp_path, for_good)
+    assert "partition" not in (tmp_path / "history.jsonl").read_text().partition("\n")[2]
+
+
+def test_doubled_writes_are_counted_under_their_fault(tmp_path, monkeypatch):
+    async def write_twice_after_failover(client, key, value, ext=None):
+        data = await client._reach_data("write")
+        data[key] = [value, value] if FAILOVER_S < client.plane.measure_age_s() < FAILOVER_S + 2 else value
+
+    monkeypatch.setattr(Client, "write", write_twice_after_failover)
+    results, _ = run_drill(tmp_path, during_failover)
+    (row,) = results.availability
+    assert results.broken == ["duplicate-element"]
+    assert row.doubled == results.counts["duplicate-element"]
+    assert row.occasion in make_report(results).format_run(False).partition("\n")[0]
