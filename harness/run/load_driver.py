@@ -54,7 +54,7 @@ from splitbrain.harness.run.client_recovery import ClientRecovery
 from splitbrain.harness.run.client_restarts import ClientRestarts
 from splitbrain.harness.run.client_routes import ClientRoutes
 from splitbrain.harness.run.client_worker import BACK_OFF_MAX_S, LOAD_BACK_OFF_MAX_S, ClientWorker
-from splitbrain.harness.run.default_load import should_read_first
+from splitbrain.harness.run.default_load import accepts_loss, should_read_first
 from splitbrain.harness.run.early_check import RARELY, wait_for_violation
 from splitbrain.harness.run.episode_round import EndWhen, shows_lost_write, sleep_until
 from splitbrain.harness.run.fault_notices import announce_decisions
@@ -86,6 +86,7 @@ FACTS_EVERY_S = 0.1  # polling interval if the schedule waits for an event, such
 POLLS_PER_FAILOVER, MIN_POLL_S = 12, 0.05  # for episodes, which scale with the failover time
 STORE_EVERY_NS = 2 * SECOND
 PHASES = ("", "healthy", "fault", "heal", "recover", "settle", "final")
+MAX_STEP_DOWN_S, AFTER_LOSS_S = 45.0, 1.5  # with an accepted loss: how long the load waits for a deposed primary, and then goes on
 SLACK_S = 120.0  # grace after healthy + time limit + settle; then everything is stopped, even if something hangs
 
 
@@ -404,7 +405,7 @@ class LoadDriver:
         settle_under_load = gen.sleep(0.0) if self.fixed_load else self.settling.prolong_load
         settled = gen.log("settled")  # a generator ends when its last op is dispatched, so the sleep must not be last
         faults = gen.any_of(
-            _on_nemesis([wait_for_faults, HEAL_ALL, AWAIT_RECOVERY, settle_under_load, settled]),
+            _on_nemesis([wait_for_faults, HEAL_ALL, AWAIT_RECOVERY, settle_under_load, *self._outlast_loss(), settled]),
             schedule,
         )
         # A backstop in case something hangs.
@@ -426,6 +427,12 @@ class LoadDriver:
         # The wait for the replicas needs a connection too. And old connections may all lead to a primary that never stepped down.
         for client in self.clients if self.was_paused or self._has_deposed_primary() else ():
             client.retire()
+
+    def _outlast_loss(self) -> list[Any]:
+        """Return the steps that keep up the load until an accepted loss has ended. A deposed primary loses writes until it steps down."""
+        if self.fixed_load or not accepts_loss(self.plan):
+            return []
+        return [gen.time_limit(MAX_STEP_DOWN_S, sleep_until(lambda: not self._has_deposed_primary())), gen.sleep(AFTER_LOSS_S)]
 
     def _may_probe(self) -> bool:
         """Return whether the nodes may be polled. By URL, each probe would be a login. A fixed load allows no further requests."""
