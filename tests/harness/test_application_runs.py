@@ -12,7 +12,9 @@ from splitbrain.harness.check.checking import read_and_check
 from splitbrain.harness.clusters.attached.run_data import tidy_cluster
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError
 from splitbrain.harness.core.fixes import Risk
+from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
+from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.core.protocols.entry_point import EntryPoint
 from splitbrain.harness.core.protocols.fault import Running
@@ -22,12 +24,13 @@ from splitbrain.harness.core.readiness import await_recovery
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.application import Application
+from splitbrain.harness.run.database_probe import DatabaseProbe
 from splitbrain.harness.run.load_driver import LoadDriver
 from splitbrain.harness.run.node_follower import describe_nodes
 from splitbrain.harness.run.risks import record_risks
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.store.events import EventLog
-from splitbrain.harness.store.plan import Plan, write_plan
+from splitbrain.harness.store.plan import Admission, Plan, write_plan
 from splitbrain.workloads.write_once import WriteOnceWorkload
 from testkit import virtual_time
 from tests.harness.failing_over import PartitioningBackend
@@ -277,3 +280,17 @@ def test_doubled_writes_are_counted_under_their_fault(tmp_path, monkeypatch):
     assert results.broken == ["duplicate-element"]
     assert row.doubled == results.counts["duplicate-element"]
     assert row.occasion in make_report(results).format_run(False).partition("\n")[0]
+
+
+async def test_probe_writes_only_under_the_prefix_that_is_removed(tmp_path):
+    data, cluster = {}, make_cluster()
+    database = Database({"fails": lambda *_: False, "data": data})
+    running = Running(database, cluster, lambda name: database.access(NODES[0], cluster))
+    assert not await DatabaseProbe(running, EventLog(tmp_path / "events.jsonl")).find_obstacle()
+    assert [key.startswith(f"{cluster.run_id}-") for key in data] == [True]
+
+
+def test_gate_does_not_cut_off_the_application_if_no_node_may_be_isolated():
+    plan = Plan("program", compose="shop", admission=Admission(hazards=Hazards({Consequence.ISOLATES_NODE: "it loses data"})))
+    setup = Setup(plan, Database({}), WriteOnceWorkload, {}, object, [], application=Api({}))
+    assert Consequence.CUTS_CLIENTS in setup.hazards.by_consequence

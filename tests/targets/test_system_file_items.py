@@ -269,3 +269,22 @@ def test_doubled_writes_are_counted_only_if_they_could_be_seen(answer, events, d
     verdict = SetFull("keys").check(history, CheckContext("eventual-consistency", events=events, is_run=True))
     assert verdict.facts.get("doubled_ops") == doubled
     assert verdict.valid is (not doubled)
+
+
+async def test_a_copy_under_another_id_keeps_the_write(notes, tmp_path):
+    await notes.start(tmp_path)
+    notes.insert(notes.titles.pop(4))
+    assert await notes.read_at_end() == ALL_VALUES
+
+
+async def test_a_missing_item_is_read_again_with_a_new_session(notes, tmp_path, monkeypatch):
+    monkeypatch.setattr("splitbrain.targets.system_file.items.TRUSTED_SESSION_S", 0)
+    await notes.start(tmp_path)
+    notes.tokens, notes.refusal = set(), (404, "", {})
+    assert await notes.client.read(f"{RUN}-k1") == 1
+
+
+async def test_a_token_that_is_no_cookie_is_masked(notes, tmp_path):
+    notes.store.override = lambda request: request.path == "/login" and (200, notes.answer(request)[1], {})
+    await notes.start(tmp_path)
+    assert {mask(token) for token in notes.tokens} == {"***"}
