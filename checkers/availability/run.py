@@ -30,7 +30,8 @@ class Run:
             self.events[event["event"]].append(event)
         intervals = fault_intervals(history)
         failed = {call.invoke.index for call in history.calls(nemesis=True) if call.outcome == FAIL}
-        self.faults = [fault for fault in intervals if not fault.skipped and (fault.invoked not in failed or fault.evidence.get("ran"))]
+        without_effect = failed - {fault.invoked for fault in intervals if fault.evidence.get("ran") or fault.is_forced_stop}
+        self.faults = [fault for fault in intervals if not fault.skipped and fault.invoked not in without_effect]
         self.plays = list_plays(self.faults, context.events)
         self.terms = find_primary_terms(context.events, intervals)
         self.node_count = len(self.get_field("nodes", "nodes", context.nodes))

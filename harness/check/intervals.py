@@ -55,6 +55,13 @@ class FaultInterval(NamedTuple):
         """The evidence that the injection recorded."""
         return _get_evidence(self.value)
 
+    @property
+    def is_forced_stop(self) -> bool:
+        """Whether it is a stop that had to kill its nodes. That does not count as a stop, but the nodes were down all the same."""
+        if self.kind != "stop" or self.in_place:
+            return False
+        return any(report.get("was_up") and report.get("graceful") is False for report in self.evidence.get("nodes", {}).values())
+
     def text(self) -> str:
         """Format the kind, the affected nodes and the times."""
         until = f"to {self.end / 1e9:.1f} s" if self.end is not None else "to the end"
@@ -326,7 +333,7 @@ def _make_interval(injection: Call, heal: Call | None) -> FaultInterval:
             completion,
             (injection.invoke.time, completion.time),
         )
-    return FaultInterval(
+    fault = FaultInterval(
         kind=injection.invoke.f,
         invoked=injection.invoke.index,
         start=injection.invoke.time,
@@ -342,6 +349,9 @@ def _make_interval(injection: Call, heal: Call | None) -> FaultInterval:
         over=over,
         unverified=unverified,
     )
+    if fault.is_forced_stop and completion is not None:  # a failed injection undoes itself
+        return fault._replace(end=completion.time, last=completion.index, certain=(completion.time, completion.time))
+    return fault
 
 
 def _get_evidence(value: Any) -> dict[str, Any]:

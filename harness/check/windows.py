@@ -60,7 +60,7 @@ def list_suspects(faults: RunFaults, events: Sequence[Mapping[str, Any]]) -> lis
     unknown = {call.invoke.index for call in faults.history.calls(nemesis=True) if call.outcome == INFO}
     suspects = []
     for fault in faults.intervals:
-        if not fault.in_place and fault.invoked not in unknown:
+        if not fault.in_place and fault.invoked not in unknown and not fault.is_forced_stop:
             continue
         lifted = inf if fault.end is None or get_effect(fault) == LATENT_EFFECT else fault.end
         until = max([lifted, *rejoined.get(fault.invoked, {}).values()])

@@ -379,6 +379,15 @@ def test_a_failed_injection_has_no_row():
     assert [row.fault for row in check(run)[1]] == ["n1 killed"]
 
 
+def test_a_stop_that_had_to_kill_its_node_has_a_row():
+    run = SimulatedRun().inject("kill", 12, 15, nodes=["n1"]).add_load(down(3, 8))
+    evidence = {"nodes": {"n2": {"was_up": True, "graceful": False}}}
+    run.add_call(3, 6, "nemesis:9", "stop", {"nodes": ["n2"], "evidence": evidence}, type_="fail")
+    stopped, killed = check(run)[1]
+    assert (stopped.from_s, stopped.to_s, stopped.writes.down_s) == (3, 6, near(5))
+    assert killed.writes.down_s == 0
+
+
 def test_half_of_a_shard_is_no_majority():
     run = kill_n1().add_load(down(5, 9)).emit(0, "shards", shards=[{"nodes": ["n1", "n2"]}, {"nodes": ["n3"]}])
     assert check(run)[1][0].majority_down_s is None
