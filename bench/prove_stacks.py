@@ -101,9 +101,14 @@ def open_probes(stack: Stack, project: Project) -> dict[str, Write]:
 def run_case(name: str) -> dict[str, Any]:
     """Run a case beside its probes, and return its figures."""
     case = CASES[name]
-    with open_project(name, case) as project, run_probes(retry(partial(open_probes, case.stack, project))) as attempts:
+    with open_project(name, case) as project:
+        try:
+            probes = retry(partial(open_probes, case.stack, project))
+        except (OSError, RuntimeError) as error:
+            return {"passed": False, "output": f"the application did not start: {error}"}
         arguments = ["run", case.stack.system_file, "--compose", project.name, *shlex.split(case.options)]
-        code, output, seconds = run_splitbrain(*arguments, env={"GITEA_LOGIN": GITEA_LOGIN})
+        with run_probes(probes) as attempts:
+            code, output, seconds = run_splitbrain(*arguments, env={"GITEA_LOGIN": GITEA_LOGIN})
     print(f"$ splitbrain {shlex.join(arguments)}\n{output}", flush=True)
     stored = re.search(r"store/[\w-]+", output)
     if code not in VERDICTS or stored is None:

@@ -8,6 +8,7 @@ RETRY=blind        the insert is repeated, although it may have been committed
 RETRY=idempotent   the insert is repeated with an idempotency key, so that it takes effect once
 """
 
+import contextlib
 import json
 import os
 import queue
@@ -95,8 +96,9 @@ class Handler(BaseHTTPRequestHandler):
         self.send_response(status)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(data)))
-        self.end_headers()
-        self.wfile.write(data)
+        with contextlib.suppress(ConnectionError):  # the client may have given up
+            self.end_headers()
+            self.wfile.write(data)
 
     do_GET = do_POST = do_DELETE = answer
 

@@ -1,5 +1,6 @@
 """Serves the API of ../api.toml from two functions. It neither retries nor times out, so the client library decides both."""
 
+import contextlib
 import json
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -25,8 +26,9 @@ def serve(add_title: Callable[[str], object], list_titles: Callable[[], list[str
             data = json.dumps(answer).encode()
             self.send_response(status)
             self.send_header("Content-Length", str(len(data)))
-            self.end_headers()
-            self.wfile.write(data)
+            with contextlib.suppress(ConnectionError):  # the client may have given up
+                self.end_headers()
+                self.wfile.write(data)
 
         do_GET = do_POST = answer
 
