@@ -75,7 +75,7 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
     max_latency_s   the limit on its 99th percentile; `too_slow` if it was exceeded
     doubled         how many writes took effect more than once; absent if the run cannot count them
     lost_from_s     when the first lost write was acknowledged
-    loss_s          the seconds of writes that were lost: `lost_over_s`, or the age of the first if later writes survived the fault
+    loss_s          the most seconds of writes that one of its faults lost; the age of the first if later writes survived
     max_loss_s      the accepted `loss_s`; `lost_too_much` if it was exceeded
     """
 

@@ -114,13 +114,15 @@ def test_a_restore_may_lose_the_writes_since_the_backup(tmp_path, limit_s, valid
     assert ["restore" in row.fault for row in results.availability if row.lost] == [True]
 
 
-@pytest.mark.parametrize(("kept_of_y", "valid"), [([1, 3], True), ([1, 2, 3], False)])
-def test_a_transaction_may_be_lost_only_whole(tmp_path, kept_of_y, valid):
+@pytest.mark.parametrize(
+    ("seen_of_y", "kept_of_y", "valid"), [([1, 2], [1, 3], True), ([1, 2], [1, 2, 3], False), ([1, 2, 2], [1, 3], False)]
+)
+def test_a_transaction_may_be_lost_only_whole_and_not_doubled(tmp_path, seen_of_y, kept_of_y, valid):
     run = SimulatedRun().inject("partition", 5, 12, **isolate("n1"))
     reads = [["r", "x", None], ["r", "y", None]]
     for at, element in [(1, 1), (5.2, 2), (15, 3)]:
         run.add_call(at, at + 0.1, 0, "txn", [["append", "x", element], ["append", "y", element]], "n1")
-    run.add_call(6, 6.1, 0, "txn", reads, "n1", result=[["r", "x", [1, 2]], ["r", "y", [1, 2]]])
+    run.add_call(6, 6.1, 0, "txn", reads, "n1", result=[["r", "x", [1, 2]], ["r", "y", seen_of_y]])
     for process, node in enumerate(NODES):
         run.add_call(33.1, 33.2, process, "txn", reads, node, result=[["r", "x", [1, 3]], ["r", "y", kept_of_y]])
     results = sb.check(run.store_as("list-append", tmp_path / "run", max_loss="5s")).results
@@ -189,3 +191,11 @@ def test_a_fault_does_not_borrow_the_limit_of_an_overlapping_one(tmp_path, delay
 def test_each_fault_of_a_row_has_its_own_loss(tmp_path, lost, valid):
     run = SimulatedRun().inject("delay", 2, 26, nodes=["n2"]).inject("kill", 8, 9, nodes=NODES).inject("kill", 14, 15, nodes=NODES)
     assert check(lose(run, *lost), tmp_path, max_loss=5).valid == valid
+
+
+@pytest.mark.parametrize(("at", "valid"), [(6, True), (15, False)])
+def test_an_unacknowledged_write_that_was_read_may_vanish_only_near_a_fault(tmp_path, at, valid):
+    run = simulate()
+    run.add_call(at, at + 0.1, 998, "add", -1, "n1", "info")
+    run.add_call(at + 0.2, at + 0.3, 999, "read", None, "n1", result=[*list_added(run, at + 0.3), -1])
+    assert check(run, tmp_path, max_loss=1, consistency="linearizable").valid is valid

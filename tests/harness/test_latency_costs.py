@@ -160,3 +160,14 @@ def test_requests_that_wait_until_the_load_has_ended_count(tmp_path, fate):
 def test_a_higher_latency_limit_covers_only_the_time_of_its_own_fault(tmp_path, start, end, valid):
     run = simulate("slow for a moment", max_latency_s=0.1).inject("slow_cpu", start, end, nodes=["n2"], max_latency_s=2)
     assert check(run, tmp_path).valid == valid
+
+
+def test_refusals_between_slow_answers_are_an_outage(tmp_path):
+    run = SimulatedRun().inject("delay", START, END, nodes=["n1"])
+    run.add_load(lambda at, *_: REFUSE if 10 <= at < 12 else 1.0 if START <= at < END else None)
+    assert check(run, tmp_path).availability[0].writes.down_s > 1.5
+
+
+def test_slowness_on_an_overloaded_machine_is_no_violation(tmp_path):
+    run = simulate("slow").emit(END, "overloaded", since=to_ns(START), lacks="CPU")
+    assert check(run, tmp_path, max_latency="50ms").valid == "unknown"

@@ -19,9 +19,10 @@ from splitbrain.harness.store.results import Results
 def find_broken(monkeypatch):
     """Return a function of Docker's status, the exit codes of the checks (the first is before the run), and the later state."""
 
-    def find(status, codes, later=(), restarts=0, skipped=()):
+    def find(status, codes, later=(), restarts=0, skipped=(), exit_policy=None):
         state = {"Running": True, "StartedAt": 0, "Health": {"Status": status}}
         container = {"State": state, "RestartCount": restarts, "Config": {"Healthcheck": {"Test": ["CMD", "x"] if codes else ["NONE"]}}}
+        container["HostConfig"] = {"RestartPolicy": {"Name": exit_policy}}
 
         def inspect(name):
             if state.get("Removed"):
@@ -34,6 +35,8 @@ def find_broken(monkeypatch):
         health = project_health.ProjectHealth(engine, ["db"], startup_s=0)
         health.wait_for_first_checks()
         state.update(later)
+        if exit_policy:
+            health.note_exit("api", 1)
         return list(health.find_broken(skipped))
 
     monkeypatch.setattr(project_health, "list_running_with_siblings", lambda *_: ["api"])
@@ -52,6 +55,11 @@ def test_the_check_decides_and_not_dockers_status(find_broken, status, codes, br
 def test_a_container_without_a_check_must_still_run(find_broken, later):
     assert find_broken("", [], later) == ["api"]
     assert find_broken("", [], later, skipped=["api"]) == []
+
+
+@pytest.mark.parametrize(("policy", "broken"), [("no", ["api"]), ("always", [])])
+def test_the_final_heal_does_not_hide_an_exit(find_broken, policy, broken):
+    assert find_broken("", [], exit_policy=policy) == broken
 
 
 def test_a_restart_loop_is_found_in_a_moment_in_which_it_runs(find_broken):
