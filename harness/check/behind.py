@@ -32,6 +32,8 @@ def explain_application(history: History, events: Events, results: Results) -> N
     reasons = results.list_reasons()
     if unrecovered and NOT_RECOVERED in results.broken:  # on an overloaded machine, the checker does not count it
         reasons = [_explain_no_recovery(behind, unrecovered, results.availability), *_list_database_nodes(behind, results), *reasons]
+    elif unrecovered and all("doubt" in event for event in unrecovered):  # the pool is not the likely cause
+        reasons = [msgspec.structs.replace(each, hint=unrecovered[0]["hint"]) if each.code == TOO_LONG else each for each in reasons]
     else:
         reasons = [_add_database(reason, results.availability) for reason in reasons]
     if unrecovered and not _has_final_read(history, events):

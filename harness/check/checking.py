@@ -22,7 +22,7 @@ from splitbrain.harness.check.circumstances import annotate_causes
 from splitbrain.harness.check.copies import add_copy_facts
 from splitbrain.harness.check.dead_answers import check_dead_answers
 from splitbrain.harness.check.discarded_data import withdraw_after_discard
-from splitbrain.harness.check.doubtful_replies import describe_doubtful_replies, weigh_doubtful_replies
+from splitbrain.harness.check.doubtful_replies import check_missing_ids, describe_doubtful_replies, weigh_doubtful_replies
 from splitbrain.harness.check.doubts import withdraw_if_in_doubt
 from splitbrain.harness.check.failed_writes import annotate_failed_writes
 from splitbrain.harness.check.fault_costs import add_fault_costs
@@ -138,6 +138,8 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     verdicts = discard_if_tracer_lost(verdicts, context.events)
     verdicts = withdraw_after_discard(verdicts, history, context.events)
     verdicts |= check_dead_answers(history, context)
+    if context.is_run:
+        verdicts |= check_missing_ids(history)
     # From here on, the steps only explain the verdict. If one fails, that becomes a note.
     notes = [*history.notes, *([_describe_route(history, verdicts)] if request.notes_route else ())]
     incomplete: list[str] = []

@@ -16,7 +16,7 @@ from splitbrain.harness.check.budget import Job, run_jobs
 from splitbrain.harness.check.case import Case, CheckRequest, is_builtin_check
 from splitbrain.harness.check.protocol import Checker
 from splitbrain.harness.check.verify import check_conforming
-from splitbrain.harness.core.op import DOUBTFUL_REPLY, INFO, OK, Op
+from splitbrain.harness.core.op import DOUBTFUL_REPLY, INFO, MISSING_ID, OK, Op
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
@@ -48,11 +48,21 @@ def describe_doubtful_replies(history: History) -> list[str]:
     return [f"{amount} counted as acknowledged despite an answer that looks like an error: {doubtful[0].ext[DOUBTFUL_REPLY]}"]
 
 
-def _find_doubtful(history: History) -> list[Op]:
+def check_missing_ids(history: History) -> dict[str, Verdict]:
+    """Return an unknown verdict, under its name, if writes reported success without an id. The application may have swallowed an error."""
+    writes = _find_doubtful(history, MISSING_ID, INFO)
+    if not writes:
+        return {}
+    headline = f"{format_count(len(writes), 'write')} reported success without an id, and may have been lost"
+    hint = "if that answer means an error, add `text` or `json` to `ok` so that it does not match; otherwise fix the application"
+    return {"missing-id": Verdict.unknown("missing-id", headline, str(writes[0].ext[MISSING_ID]), hint)}
+
+
+def _find_doubtful(history: History, mark: str = DOUBTFUL_REPLY, outcome: str = OK) -> list[Op]:
     arrays = history.table or history.txns
-    if arrays is not None and arrays.data.find(DOUBTFUL_REPLY.encode()) < 0:  # a large history is not decoded in vain
+    if arrays is not None and arrays.data.find(mark.encode()) < 0:  # a large history is not decoded in vain
         return []
-    return [op for op in history.ops if op.type == OK and isinstance(op.ext, dict) and DOUBTFUL_REPLY in op.ext]
+    return [op for op in history.ops if op.type == outcome and isinstance(op.ext, dict) and mark in op.ext]
 
 
 def _list_violations(verdict: Verdict) -> list[Anomaly]:

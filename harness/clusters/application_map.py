@@ -32,6 +32,11 @@ class ApplicationMap:
         """What the verdict calls the application."""
         return "/".join(dict.fromkeys(self._services[node].name for node in self.members))
 
+    @property
+    def member_containers(self) -> list[Container]:
+        """The application's containers."""
+        return [self._containers[node] for node in self.members]
+
     def is_database(self) -> bool:
         """Return whether the members are a known database, or only proxies in front of one."""
         if any(self._services[node].kind == "database" for node in self.members):

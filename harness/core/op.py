@@ -20,6 +20,7 @@ COMPLETIONS: Final = frozenset({OK, FAIL, INFO})
 NEMESIS: Final = "nemesis"
 SKIPPED_PROCESS: Final = "nemesis:skipped"  # the process of a file's ops that the check leaves out
 FACT: Final = "fact"  # the process of notifications to generators (a new primary, ...), which are not recorded
+MISSING_ID = "missing_id"  # a key of `ext`: the answer to a write that reported success, but named no item
 DOUBTFUL_REPLY = "doubtful_reply"  # in the `ext` of an acknowledged write: the reply, if it looks like an error
 
 

@@ -23,8 +23,10 @@ POLL_S, ANNOUNCE_AFTER_S = 0.1, 8.0
 RECENT_REQUESTS, MIN_FAILURES = 50, 5
 CLASSIFICATION = re.compile(r"^(Definite|Indefinite|UndeclaredReply): ")  # the client's, before the application's own words
 THROTTLED = re.compile(r"\bstatus 429\b")
+UNAUTHORIZED = re.compile(r"\bstatus 40[13]\b")
 # Why failures prove nothing, and what to do about it.
 RATE_LIMIT = {"doubt": "it limits the rate of requests", "hint": "raise that limit for the test, or lower --rate"}
+REFUSED_LOGIN = {"doubt": "its login may only have expired", "hint": "use a token that outlasts the run, or a `login` step"}
 RARE_FAILURES = {"doubt": "too few to be sure that a fault is the cause", "hint": "a smaller pool shows a broken connection more clearly"}
 
 
@@ -137,9 +139,11 @@ class ApplicationRecovery:
     def _describe_node(self, node: str, waited_s: float) -> dict[str, Any]:
         load = self._nodes[node]
         fields = {"node": node, "waited_s": round(waited_s, 1), "says": _describe_errors(load)}
-        other_errors = [error for error in load.errors if error and not THROTTLED.search(error)]
-        is_throttled = len(other_errors) < min(MIN_FAILURES, load.recent_failures)
-        return fields | RATE_LIMIT if is_throttled else fields
+        for status, doubt in ((THROTTLED, RATE_LIMIT), (UNAUTHORIZED, REFUSED_LOGIN)):
+            other_errors = [error for error in load.errors if error and not status.search(error)]
+            if len(other_errors) < min(MIN_FAILURES, load.recent_failures):
+                return fields | doubt
+        return fields
 
     def _fails_rarely(self, load: _NodeLoad) -> bool:
         return load.recent_failures > 0 and load.wrote_at > self._faulted_at

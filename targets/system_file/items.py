@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.op import MISSING_ID
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
@@ -64,7 +65,11 @@ class Items:
         result = await self.runner.perform(self._file.write, access, key=key, value=value)
         result.require(OK)
         if "id" in self._file.write.finds:
-            self.keys.ids[key] = result.extract(self._file.write, "id", to_id)
+            try:
+                self.keys.ids[key] = result.extract(self._file.write, "id", to_id)
+            except Indefinite as error:
+                error.ext = {MISSING_ID: result.reply.describe()}
+                raise
             if self.runner.key_log is not None:
                 self.runner.key_log.add_id(key, self.keys.ids[key])
         self.keys.stored.add(key)

@@ -132,3 +132,12 @@ def test_bad_options_are_refused(choose, options):
 def test_running_patroni_beside_the_target_is_not_waited_for():
     reports = iter([ProjectReport([], {}, unknown=[msgspec.structs.replace(SERVERS[0], started=time.time())])])
     await_startup(Plan("api.toml"), lambda: next(reports), needs_system=False)
+
+
+@pytest.mark.parametrize(("target", "is_dangerous"), [("api", True), ("one of role:api", True), ("primary", False)])
+def test_gate_protects_the_application_if_a_schedule_names_it(choose, tmp_path, target, is_dangerous):
+    plan = choose([make_api("cache", no_restart="it has --rm"), CACHE])
+    plan.schedule = str(tmp_path / "drill.toml")
+    (tmp_path / "drill.toml").write_text(f'[[line]]\nat = "1s"\nfault = "kill"\ntarget = "{target}"\n')
+    hazards = application_runs.choose_database(plan).hazards
+    assert bool(hazards.no_restart) == bool(hazards.by_consequence) == is_dangerous

@@ -294,3 +294,23 @@ def test_gate_does_not_cut_off_the_application_if_no_node_may_be_isolated():
     plan = Plan("program", compose="shop", admission=Admission(hazards=Hazards({Consequence.ISOLATES_NODE: "it loses data"})))
     setup = Setup(plan, Database({}), WriteOnceWorkload, {}, object, [], application=Api({}))
     assert Consequence.CUTS_CLIENTS in setup.hazards.by_consequence
+
+
+def test_expired_token_is_not_taken_for_a_broken_pool(tmp_path):
+    def refuse(age_s, operation):
+        if age_s > 1:
+            raise Indefinite("status 401 (token expired)")
+
+    results, _ = run_drill(tmp_path, refuse)
+    assert results.valid == "unknown"
+
+
+def test_success_without_an_id_is_not_valid(tmp_path):
+    def swallow_error(age_s, operation):
+        if during_failover(age_s, operation) and operation == "write":
+            error = Indefinite("the answer has no id")
+            error.ext = {"missing_id": "status 201"}
+            raise error
+
+    results, _ = run_drill(tmp_path, swallow_error)
+    assert results.valid == "unknown"

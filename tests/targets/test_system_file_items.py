@@ -288,3 +288,11 @@ async def test_a_token_that_is_no_cookie_is_masked(notes, tmp_path):
     notes.store.override = lambda request: request.path == "/login" and (200, notes.answer(request)[1], {})
     await notes.start(tmp_path)
     assert {mask(token) for token in notes.tokens} == {"***"}
+
+
+async def test_a_success_without_an_id_is_marked(notes, tmp_path):
+    await notes.start(tmp_path)
+    notes.store.override = lambda request: (201, '{"id": null}', {})
+    with pytest.raises(Indefinite) as caught:
+        await notes.client.write(f"{RUN}-k99", 99)
+    assert "missing_id" in caught.value.ext

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from functools import partial
 
 import msgspec
@@ -13,6 +14,7 @@ from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.clusters.application_map import ApplicationMap
 from splitbrain.harness.clusters.detection import DetectedSystem
 from splitbrain.harness.clusters.docker.project import open_project
+from splitbrain.harness.core.aliases import normalize_name
 from splitbrain.harness.core.behind import (
     AUTO,
     DATABASE_OPTION,
@@ -24,8 +26,11 @@ from splitbrain.harness.core.behind import (
 )
 from splitbrain.harness.core.durations import AssumedSeconds
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
+from splitbrain.harness.core.hazards import Hazards, assume_data
 from splitbrain.harness.core.primary_support import can_name_primary
+from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.system_files import FileTarget, has_toml_suffix
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import get_faulted_plan, make_database, make_target, request_database
@@ -75,6 +80,8 @@ def choose_database(plan: Plan) -> SystemReport | None:
         return None
     if not isinstance(application.failover_s, AssumedSeconds):  # the file states it
         plan.target_options.setdefault("T", application.failover_s)
+    if plan.is_borrowed and _may_hit_application(plan, project):
+        report.hazards = _add_application_hazards(report.hazards, project)
     _announce(project, report)
     return report
 
@@ -97,6 +104,26 @@ def show_database(plan: Plan, detection: ProjectReport) -> None:
     detection.systems = [database]
     for row in database.nodes:
         detection.beside.pop(row.name, None)
+
+
+def _may_hit_application(plan: Plan, project: ApplicationMap) -> bool:
+    """Return whether the schedule names a node of the application. No other fault selects one."""
+    if not plan.schedule:
+        return False
+    request = ScheduleRequest(1.0, plan.time_limit, seed=plan.seed, schedule=plan.schedule, own=plan.own_faults)
+    try:
+        lines = find("schedules", "driver")(request, ScheduleCluster(elections=True)).lines
+    except UsageError:  # it may be right with the real failover time
+        return True
+    words = {normalize_name(word) for line in lines for word in re.findall(r"[\w.-]+", str(line.target))}
+    names = {normalize_name(name) for each in project.member_containers for name in (each.name, each.service) if name}
+    return any(word in project.members or any(name in word for name in names) for word in words)  # also as in `api.2`
+
+
+def _add_application_hazards(hazards: Hazards, project: ApplicationMap) -> Hazards:
+    own = assume_data(f"nothing tells how {project.name} stores its own data").add_containers(project.member_containers)
+    no_restart = "; ".join(filter(None, (hazards.no_restart, own.no_restart)))
+    return msgspec.structs.replace(hazards, by_consequence=own.by_consequence | hazards.by_consequence, no_restart=no_restart)
 
 
 def _describes_own_cluster(application: Target) -> bool:
