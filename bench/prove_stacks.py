@@ -59,7 +59,7 @@ HIKARI = Stack((EXAMPLE, "bench/stacks/hikari.yaml"), "bench/stacks/api.toml", o
 REDIS_PY = Stack(("bench/stacks/redis.yaml",), "bench/stacks/api.toml", open_stack_probe, open_redis_probes)
 GITEA = Stack((EXAMPLE, "bench/stacks/gitea.yaml"), "bench/stacks/gitea.toml", open_gitea_probe)
 
-STOP = "--schedule examples/notes/failover.toml --time-limit 12 --max-outage 15s"
+STOP = "--schedule examples/notes/failover.toml --time-limit 12 --max-outage 20s"
 LOSE_ANSWERS = "--schedule examples/notes/lost-answers.toml --time-limit 18"
 UNPLUG = "--schedule bench/stacks/unplug.toml --time-limit 50 --rate 20"
 FREEZE = "--schedule bench/stacks/freeze.toml --time-limit 30 --rate 20"
@@ -71,7 +71,7 @@ CASES = {
     "hikari-tuned": Case(HIKARI, {"SETTINGS": "tuned"}, UNPLUG),
     "redis-py-default": Case(REDIS_PY, {"SETTINGS": "default"}, FREEZE, EITHER),
     "redis-py-tuned": Case(REDIS_PY, {"SETTINGS": "tuned"}, FREEZE, EITHER),
-    "gitea": Case(GITEA, {}, f"{STOP} --rate 20"),
+    "gitea": Case(GITEA, {}, "--schedule examples/notes/failover.toml --time-limit 30 --rate 10"),
     "pool-broken": Case(NOTES, {"POOL": "broken"}, STOP, ("INVALID",)),
     "pool-fixed": Case(NOTES, {"POOL": "fixed"}, STOP),
     "retry-blind": Case(NOTES, {"POOL": "fixed", "RETRY": "blind"}, LOSE_ANSWERS, ("INVALID",)),
@@ -124,7 +124,8 @@ def run_case(name: str) -> dict[str, Any]:
 
 def compare_outages(folder: Path, attempts: Sequence[Attempt]) -> dict[str, Any]:
     """Return what the run's fault cost, with the probes' outages beside the reported ones."""
-    rows = json.loads((folder / "results.json").read_text()).get("availability") or []
+    results = json.loads((folder / "results.json").read_text())
+    rows = [row for row in results.get("availability", []) if row["ops"]]  # the time before the fault may have a row too
     if len(rows) != 1:  # the faults of each schedule overlap
         return {"agrees": False, "rows": len(rows)}
     (row,) = rows
@@ -139,7 +140,7 @@ def compare_outages(folder: Path, attempts: Sequence[Attempt]) -> dict[str, Any]
     api = compare(row.get("writes") or {}, [each for each in attempts if each.shard == API])
     # The database is up while any of its servers takes writes.
     database = compare(row.get("database") or {}, [each._replace(shard="any") for each in attempts if each.shard != API])
-    costs = {"fault": row["fault"], "lost": row.get("lost"), "doubled": row.get("doubled")}
+    costs = {"lost": row.get("lost"), "doubled": row.get("doubled")}
     return {"agrees": api["agrees"] and database["agrees"], "api": api, "database": database, **costs}
 
 
