@@ -11,7 +11,7 @@ from splitbrain.checkers.availability.files import HistoryFile, explain_unusable
 from splitbrain.checkers.availability.findings import Findings
 from splitbrain.checkers.availability.groups import assign_outages, group_overlapping, split_into_turns
 from splitbrain.checkers.availability.latency_costs import LatencyCosts
-from splitbrain.checkers.availability.limits import Limits, judge_majority
+from splitbrain.checkers.availability.limits import Limits, doubt_slow_gaps, judge_majority
 from splitbrain.checkers.availability.majority import Majority
 from splitbrain.checkers.availability.outages import Measured, Service
 from splitbrain.checkers.availability.partial import find_partial_outages
@@ -69,6 +69,8 @@ class Availability:
             accepted = (run.get_limit(fault, "max_loss_s", default_loss_s) for fault in group.faults)
             cost.max_loss_s = max((loss_s for loss_s in accepted if loss_s is not None), default=None)
             judge_majority(run, majority, promised_s, group, cost, findings)
+            if promised_s is not None:
+                findings.doubts += doubt_slow_gaps(services, group, promised_s, majority)
             is_notable = cost.too_long or cost.too_slow or any(outage.length >= MIN_UNPROVOKED_NS for outage in group.outages)
             if group.faults or is_notable:
                 costs.append(cost)

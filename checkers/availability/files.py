@@ -17,7 +17,7 @@ from splitbrain.checkers.availability.costs import measure_longest_gap, summariz
 from splitbrain.checkers.availability.findings import Findings
 from splitbrain.checkers.availability.groups import Group, get_onset
 from splitbrain.checkers.availability.latency_costs import LatencyCosts
-from splitbrain.checkers.availability.limits import UNDECIDED, Limits
+from splitbrain.checkers.availability.limits import UNDECIDED, Limits, doubt_slow_gaps
 from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS, Measured, Observation, Service
 from splitbrain.checkers.availability.requests import Ints, Requests
 from splitbrain.checkers.availability.run import Run
@@ -114,6 +114,7 @@ class HistoryFile:
         whole = Group([], Span(0, NEVER))
         if limit_s is not None:
             findings.doubts += self._list_unobserved(whole, limit_s)
+            findings.doubts += doubt_slow_gaps(self.services, whole, limit_s)
             findings.doubts = findings.doubts or self._list_failing_reads(limit_s)
         if latency_s is not None:  # the file does not say how long each fault lasted
             costs.append(FaultCost("whole history", [], 0.0, None, "the whole history is counted", max_outage_s=limit_s))

@@ -84,6 +84,24 @@ class Arrivals:
         arrivals = _Arrivals(*map(np.concatenate, zip(*by_stream, strict=True)))
         return self._summarize(arrivals) if len(arrivals.request) else None
 
+    def list_rare_stragglers(self, span: Span, limit: int) -> list[Span]:
+        """Return when requests over the limit were overtaken on their own node, or [] if over 1 % of the requests exceeded the limit.
+
+        Such a request did not hold up others. Yet a few of them can occupy all clients of a node, which then looks like a stall.
+        """
+        stragglers: list[Span] = []
+        sent = slow = 0
+        for stream in self._streams:
+            members = stream.members[slice(*np.searchsorted(stream.starts, span))]
+            starts, ends = self._requests.start[members], self._requests.end[members]
+            is_slow = ends - starts > limit
+            is_quick = ~is_slow & ~self._has_failed[members]
+            overtaken = np.flatnonzero(is_slow[:-1] & is_quick[1:] & (ends[1:] < ends[:-1]))
+            stragglers += map(Span, starts[overtaken].tolist(), ends[overtaken].tolist())
+            sent += len(members)
+            slow += int(is_slow.sum())
+        return stragglers if slow <= TAIL * sent else []
+
     def _place_arrivals(self, stream: _Stream, times: Ints, holes: Ints) -> _Arrivals:
         starts, ends = self._requests.start, self._requests.end
         times = times[times >= stream.starts[0]]

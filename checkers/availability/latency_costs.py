@@ -21,6 +21,7 @@ MIN_SPAN_NS = SECOND  # of a fault that is over at once
 UNDECIDED = "latency-undecided"
 TOO_SLOW_HINT = "find what the requests waited for, or raise the limit if this latency is acceptable"
 OUTAGE_HINT = "add --max-outage, so that requests during an outage count only towards that limit"
+MORE_CLIENTS_HINT = "use a higher --concurrency"
 MORE_ANSWERS_HINT = "measure more answers, with a higher --rate, a longer --op-timeout or more time between the faults"
 
 
@@ -111,6 +112,8 @@ class LatencyCosts:
                 self._doubt(f"{excessive}, but a fault without a limit took part", cost, hint)
             elif measure_overload_s(self._run.events[OVERLOAD_EVENT], *group.window):
                 self._doubt(f"{excessive}, but the machine was overloaded", cost, OVERLOAD_HINT)
+            elif self._is_explained_by_stragglers(group, cost, limit_s):
+                self._doubt(f"a few slow requests occupied all clients of a node, so {limit} was not tested", cost, MORE_CLIENTS_HINT)
             else:
                 cost.too_slow = True
                 headline = f"{excessive}, when {cost.occasion}"
@@ -122,6 +125,16 @@ class LatencyCosts:
         elif any(each.is_cut_off for each in measured if each):
             hint = outage_hint or "use an --op-timeout above the limit"
             self._doubt(f"over 1 % of requests waited and then failed, so {limit} was not tested", cost, hint)
+
+    def _is_explained_by_stragglers(self, group: Group, cost: FaultCost, limit_s: float) -> bool:
+        """Return whether the limit is kept without the times at which rare slow requests were pending."""
+        limit = round(limit_s * SECOND)
+        gaps = [outage.gap for outage in group.outages] if _has_limited_outages(group, cost) else []
+        for span in self._list_spans(group):
+            rest = self._arrivals.measure(span, [*gaps, *self._arrivals.list_rare_stragglers(span, limit)])
+            if rest is not None and rest.p99 > limit:
+                return False
+        return True
 
     def _doubt(self, headline: str, cost: FaultCost, hint: str) -> None:
         self._findings.doubts.append(Reason(UNDECIDED, headline, f"that was when {cost.occasion}", hint))

@@ -23,6 +23,7 @@ from splitbrain.harness.core.verdict import Reason
 TOO_LONG_HINT = "shorten the failure detection of the system and of any proxy, or raise the limit if this outage is acceptable"
 MAJORITY_HINT = "read in the healthy nodes' logs (logs/ in the run folder) what they were waiting for"
 PRECISION_HINT = "measure more precisely, with a higher --rate, a shorter --op-timeout or a less busy machine"
+SLOW_HINT = "judge slow answers with --max-latency"
 UNDECIDED = "outage-undecided"
 
 
@@ -40,6 +41,7 @@ class Limits:
         self.judge_outages(group, cost)
         if not cost.too_long:
             self._check_observed(group, cost, cost.max_outage_s)
+            self._findings.doubts += doubt_slow_gaps(self._services, group, cost.max_outage_s)
 
     def judge_outages(self, group: Group, cost: FaultCost) -> None:
         """Judge only the outages that were seen."""
@@ -102,6 +104,18 @@ class Limits:
             headline = f"writes were not observed for {unseen / SECOND:.1f} s, which is more than the limit of {limit_s:g} s"
             detail = f"too few clients asked, they got only slow or negative answers, or the harness stalled, when {cost.occasion}"
             self._findings.doubts.append(Reason(UNDECIDED, headline, detail, PRECISION_HINT))
+
+
+def doubt_slow_gaps(services: Mapping[str, Service], group: Group, limit_s: float, majority: Majority | None = None) -> list[Reason]:
+    """Doubt a limit if clients waited for longer between slow answers. With `majority`, only the time with a healthy one counts."""
+    doubts = []
+    for service in services.values():
+        for gap in service.select_slow_gaps(group.window):
+            length = gap.length if majority is None else majority.measure(gap).length
+            if length > limit_s * SECOND:
+                headline = f"{service.kind} got no answer for {length / SECOND:.1f} s, which is more than the limit of {limit_s:g} s"
+                doubts.append(Reason(UNDECIDED, headline, "the answers around that time were slow, so it need not be an outage", SLOW_HINT))
+    return doubts
 
 
 def _is_explained_by_overload(run: Run, outage: Measured, excess_s: float) -> bool:

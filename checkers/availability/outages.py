@@ -17,6 +17,7 @@ Example: n1 serves a write at 1.0 s. Its next write, at 1.1 s, and all others fa
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 from itertools import pairwise
@@ -133,6 +134,15 @@ class Service:
 
     def find_outages(self) -> list[Measured]:
         """Return the outages of all keys, in order. If nothing ever succeeded there are none, since nothing shows that the client works."""
+        return [gap for gap in self._gaps if not self._is_slowness(gap)]
+
+    def select_slow_gaps(self, span: Span) -> list[Measured]:
+        """Return the gaps that end within the span, and that only the slow answers around them keep from being outages."""
+        first, last = (bisect_right(self._gaps, edge, key=lambda each: each.gap.end) for edge in span)
+        return [gap for gap in self._gaps[first:last] if self._is_slowness(gap)]
+
+    @cached_property
+    def _gaps(self) -> list[Measured]:
         if not len(self.served):
             return []
         edges = np.concatenate((self._starts[:1], self.served_at, self._latest_ends[-1:]))
@@ -154,7 +164,7 @@ class Service:
             if end - start < self.resolution:
                 continue
             outage = self._measure_gap(Span(start, end), before, after)
-            if outage.length >= self.resolution and not self._is_slowness(outage):
+            if outage.length >= self.resolution:
                 yield outage
 
     def _is_slowness(self, outage: Measured) -> bool:

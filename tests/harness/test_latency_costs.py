@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 
 import splitbrain as sb
+from splitbrain.checkers.availability import Availability
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.generators.simulate import simulate as simulate_generator
 from splitbrain.harness.core.generators.spare_clients import SpareClients, count_spare_clients
@@ -171,3 +172,36 @@ def test_refusals_between_slow_answers_are_an_outage(tmp_path):
 def test_slowness_on_an_overloaded_machine_is_no_violation(tmp_path):
     run = simulate("slow").emit(END, "overloaded", since=to_ns(START), lacks="CPU")
     assert check(run, tmp_path, max_latency="50ms").valid == "unknown"
+
+
+def stall_then_crawl(at, *_):
+    """Nothing is answered from 8 to 13 s, and then answers take 1.8 s."""
+    return 13.01 - at if 8 <= at < 13 else 1.8 if 13 <= at < 24 else None
+
+
+@pytest.mark.parametrize(("promised_s", "valid"), [(3, "unknown"), (8, True)])
+def test_a_long_wait_between_slow_answers_does_not_keep_a_promise(promised_s, valid):
+    run = SimulatedRun(promised_s=promised_s).inject("kill", START, END, nodes=["n1"]).add_load(stall_then_crawl)
+    assert Availability().check(*run.finish()).valid == valid
+
+
+@pytest.mark.parametrize(("limit_s", "valid"), [(3, "unknown"), (8, True)])
+def test_a_long_wait_between_slow_reads_does_not_keep_a_limit(limit_s, valid):
+    run = SimulatedRun().inject("delay", START, END, nodes=["n1"]).add_load(lambda *_: None)
+    at = 0.0
+    while at < run.seconds:
+        end = at + (stall_then_crawl(at) or 0.05)
+        run.add_call(at, end, 1000, "read", [], "n1", "ok", None)
+        at = end + 0.01
+    history, context = run.finish()
+    context.max_outage = str(limit_s)
+    assert Availability().check(history, context).valid == valid
+
+
+@pytest.mark.parametrize("seed", range(1, 7))
+@pytest.mark.parametrize(("share", "is_invalid"), [(0.003, False), (0.05, True)])
+def test_rare_slow_requests_do_not_break_a_latency_limit(tmp_path, share, is_invalid, seed):
+    rng = Random(seed)
+    run = SimulatedRun().inject("delay", START, END, nodes=["n1"])
+    run.add_load(lambda at, *_: 1.0 if START <= at < END and rng.random() < share else None, rate=200, seed=seed)
+    assert (check(run, tmp_path, max_latency="100ms").valid is False) == is_invalid
