@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -35,15 +35,12 @@ from splitbrain.harness.core.node_roles import (
 )
 from splitbrain.harness.core.op import INVOKE, NEMESIS, Op
 from splitbrain.harness.core.protocols.capabilities import is_blocking
-from splitbrain.harness.core.protocols.conditions import EVENT as CONDITIONS
-from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Overlap
+from splitbrain.harness.core.protocols.conditions import Overlap
 from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.points import TRACER_LOST
 from splitbrain.harness.core.protocols.schedule import EPISODES_EVENT, RECOVERED, SERVED, EpisodeStage
-from splitbrain.harness.core.protocols.shards import list_shards
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.reach import REACH_EVENT, Reach
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.write_samples import IS_SAMPLING
 from splitbrain.harness.run.active_faults import ActiveFaults
@@ -55,12 +52,13 @@ from splitbrain.harness.run.client_restarts import ClientRestarts
 from splitbrain.harness.run.client_routes import ClientRoutes
 from splitbrain.harness.run.client_worker import BACK_OFF_MAX_S, LOAD_BACK_OFF_MAX_S, ClientWorker
 from splitbrain.harness.run.default_load import accepts_loss, should_read_first
-from splitbrain.harness.run.early_check import RARELY, wait_for_violation
-from splitbrain.harness.run.episode_round import EndWhen, shows_lost_write, sleep_until
+from splitbrain.harness.run.early_end import EarlyEnd
+from splitbrain.harness.run.episode_round import EndWhen, sleep_until
 from splitbrain.harness.run.fault_notices import announce_decisions
 from splitbrain.harness.run.final_phase import FinalPhase
 from splitbrain.harness.run.heal_worker import AWAIT_RECOVERY, HEAL_ALL, HealWorker, Recover, is_recovery
 from splitbrain.harness.run.impatient_clients import ImpatientClients
+from splitbrain.harness.run.intentions import record_intentions
 from splitbrain.harness.run.interpreter import SECOND, Interpreter
 from splitbrain.harness.run.leader_routes import LeaderRoutes
 from splitbrain.harness.run.live import LiveView
@@ -68,7 +66,6 @@ from splitbrain.harness.run.node_follower import NodeFollower, can_move_clients
 from splitbrain.harness.run.overload_watcher import watch_overload
 from splitbrain.harness.run.primary_watcher import PRIMARIES_EVERY_S, PrimaryWatcher
 from splitbrain.harness.run.progress_watcher import ProgressWatcher
-from splitbrain.harness.run.reach import describe_reach
 from splitbrain.harness.run.read_back import ReadBack
 from splitbrain.harness.run.reads_first import ReadsFirst, WriteGate
 from splitbrain.harness.run.rejoin_watcher import RejoinWatcher, probe_node
@@ -79,7 +76,6 @@ from splitbrain.harness.run.write_sampler import WritePool, WriteSampler, can_sa
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.files import write_schedule
 from splitbrain.harness.store.journal import Journal
-from splitbrain.harness.store.resolve import list_other_workloads
 
 READY_LIMIT_S = 2.0
 FACTS_EVERY_S = 0.1  # polling interval if the schedule waits for an event, such as an election
@@ -115,7 +111,6 @@ class LoadDriver:
         failovers_s = 2 * setup.failover_s if self.plan.nemesis or self.plan.schedule else 0.0  # a run without faults causes none
         self.settle_s = max(MIN_SETTLE_S, failovers_s, self.target.settle_s)  # evidence may end it sooner
         self.fixed_load = self.target.fixed_load  # the load is the user's choice, and ends at the time limit
-        self.conditions = workload.conditions()
         self.backends: list[str] = []  # nodes without clients that the clients' nodes connect to
         self.stop_load = asyncio.Event()  # set to end the load, after an interruption or a confirmed violation
         events.listeners.append(lambda event: self.stop_load.set() if event["event"] == TRACER_LOST else None)  # the nodes are gone
@@ -139,6 +134,7 @@ class LoadDriver:
         self.sampler = WriteSampler(pool, self._make_sampling_workers, events, self.plan.op_timeout)
         self.is_sampling = False
         self.read_back = ReadBack()
+        self.early_end = EarlyEnd(folder, events, view)
         self.follower = NodeFollower(running, events, self._follow_nodes)
         events.listeners.insert(0, self.follower.on_event)  # first, so that the live view knows the name of a new node
         self.fault_workers: dict[Thread, Any] = {}
@@ -170,20 +166,7 @@ class LoadDriver:
         self.events.emit("faults", {"faults": driver.possible(mechanisms)})
         load_target = self.loaded.target
         self.events.emit("failover", {"T": self.setup.failover_s, "settle_s": self.settle_s, "promised_s": load_target.majority_outage_s})
-        workload_conditions = None if self.conditions is None else list(self.conditions)
-        declared = DeclaredConditions(workload_conditions, driver.provokes, elections, driver.failover_hint, self.target.network is None)
-        self.events.emit(CONDITIONS, msgspec.to_builtins(declared))
-        if self.fixed_load:
-            self.events.emit("fixed-load", {})
-        self.events.emit("other-workloads", {"names": list_other_workloads(load_target, self.workload.name)})
-        reach = describe_reach(self.target, self.plan, member_count, driver.passed_over)
-        if self.application is not None:
-            reach = Reach()  # its steps lead to code of the database, which is not under test
-        self.events.emit(REACH_EVENT, msgspec.to_builtins(reach))
-        if self.sparse_prefix:
-            self.events.emit("sparse-keys", {"prefix": self.sparse_prefix})
-        if shards := list_shards(load_target):
-            self.events.emit("shards", {"shards": [shard._asdict() for shard in shards]})
+        record_intentions(self.events, self.setup, self.workload, driver, elections, member_count)
         header = {"splitbrain": 1, "run": self.folder.name, "workload": self.workload.name, "target": load_target.name}
         journal = Journal(self.folder / "history.jsonl", header)
         workers = self._create_workers(driver, recover)
@@ -209,11 +192,7 @@ class LoadDriver:
         if self.application is not None and not isinstance(self.loaded.target, FileTarget) and can_sample(self.workload):
             watchers.append(asyncio.create_task(self.read_back.watch(self._make_sampling_workers, self.plan.healthy, self.stop_load)))
         if self.plan.stop_on_anomaly:
-            watchers.append(asyncio.create_task(self._stop_on_violation()))
-        elif driver.is_single_round:
-            watchers.append(asyncio.create_task(self._end_round_on_violation()))
-            if load_target.passive_reads:  # elsewhere, a later read may still repair what a sample lacks
-                self.events.listeners.append(self._end_round_on_loss)
+            watchers.append(asyncio.create_task(self.early_end.stop_on_violation(self.stop_load)))
         self.final.start()
         try:
             async with store_calls(self.plane, self.folder, self.events.now) if driver.recorded_calls else contextlib.nullcontext():
@@ -250,28 +229,6 @@ class LoadDriver:
             says = f"the load ended early, at the cap of {self.plan.max_traffic:g} MB of traffic (--max-traffic)"
             self.events.emit("capped", {"says": says})
         self.stop_load.set()
-
-    async def _stop_on_violation(self) -> None:
-        """End the load at the first confirmed violation."""
-        violation = await wait_for_violation(self.folder, lambda: bool(self.view.stale_reads.first))
-        self.events.emit("proved", msgspec.to_builtins(violation))
-        self.view.say(f"{violation.type} confirmed at {violation.at_s:.1f} s: healing, final reads, then the verdict")
-        self.stop_load.set()
-
-    async def _end_round_on_violation(self) -> None:
-        """Play no further episode once a violation is confirmed."""
-        await asyncio.sleep(self.plan.healthy)
-        violation = await wait_for_violation(self.folder, lambda: bool(self.view.stale_reads.first), RARELY)
-        if not self.player.is_finished:
-            self.events.emit("proved", msgspec.to_builtins(violation))
-            self.view.say(f"{violation.type} confirmed at {violation.at_s:.1f} s, so this episode is the last")
-            self.player.end_after_episode()
-
-    def _end_round_on_loss(self, event: Mapping[str, Any]) -> None:
-        """Go on to the final reads once writes have disappeared. For some loads, nothing else can confirm that."""
-        if shows_lost_write(event) and not self.player.is_finished and not self.player.is_last_episode:
-            self.view.say("acknowledged writes are missing from every node, so this episode is the last")
-            self.player.end_after_episode(f"acknowledged writes seemed to be missing from every node at {event['time'] / 1e9:.1f} s")
 
     def _create_workers(self, driver: Any, recover: Recover) -> dict[Thread, Any]:
         # Each thread has its own `session` dict, which outlives the thread's clients.
@@ -478,10 +435,16 @@ class LoadDriver:
             yield
             return
         playing = asyncio.create_task(self.player.play())
+        tasks = [playing]
+        if self.driver.is_single_round and not self.plan.stop_on_anomaly:
+            tasks.append(asyncio.create_task(self.early_end.end_round_on_violation(self.player, self.plan.healthy)))
+            if self.loaded.target.passive_reads:  # elsewhere, a later read may still repair what a sample lacks
+                self.events.listeners.append(partial(self.early_end.end_round_on_loss, self.player))
         try:
             yield
         finally:
-            playing.cancel()
+            for task in tasks:
+                task.cancel()
         if playing.done() and not playing.cancelled():
             playing.result()  # a run whose episodes broke off must not pass as one that played them
         self.events.emit(EPISODES_EVENT, self.player.summarize(self.driver.left_out_episodes))

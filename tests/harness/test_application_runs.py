@@ -206,7 +206,7 @@ def test_limit_on_outages_shortens_the_wait_for_a_broken_pool(tmp_path):
 
 
 def test_no_episode_follows_the_one_that_broke_the_pool(tmp_path, monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.run.load_driver.wait_for_violation", lambda *_: asyncio.Event().wait())
+    monkeypatch.setattr("splitbrain.harness.run.early_end.wait_for_violation", lambda *_: asyncio.Event().wait())
     results, _ = run_drill(tmp_path, for_good, nemesis=["default"], round_limit=600.0)
     assert results.broken == ["not-recovered"]
     assert results.coverage["episodes"]["played"] == ["isolate-primary"]

@@ -15,7 +15,7 @@ from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EPISODES_EVENT, ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT
 from splitbrain.harness.experiments import single_run
-from splitbrain.harness.run import load_driver
+from splitbrain.harness.run import early_end
 from splitbrain.harness.run.early_check import EarlyViolation
 from splitbrain.harness.run.episode_round import shows_lost_write
 from splitbrain.harness.run.live import LiveView
@@ -141,7 +141,7 @@ def play_round(tmp_path, monkeypatch):
             await asyncio.sleep(violation_at_s)
             return EarlyViolation("lost-write")
 
-        monkeypatch.setattr(load_driver, "wait_for_violation", wait_for_violation)
+        monkeypatch.setattr(early_end, "wait_for_violation", wait_for_violation)
         _, events = virtual_time.run(lambda: run_faults(tmp_path, WithoutPrimary, nemesis=["default"], time_limit=1, round_limit=limit_s))
         begins = {event["phase"]: event["time"] / 1e9 for event in events if event["event"] == "phase"}
         return events, next(event for event in events if event["event"] == EPISODES_EVENT), begins["heal"] - begins["fault"]
@@ -177,7 +177,7 @@ def test_a_sample_ends_the_round_only_if_lag_cannot_explain_it(missing, is_compl
 
 def test_a_valid_verdict_explains_a_round_that_ended_at_an_unconfirmed_loss(play_round, monkeypatch, tmp_path):
     monkeypatch.setattr(WithoutPrimary, "passive_reads", True)
-    monkeypatch.setattr(load_driver, "shows_lost_write", lambda event: event["event"] == EPISODE_EVENT)
+    monkeypatch.setattr(early_end, "shows_lost_write", lambda event: event["event"] == EPISODE_EVENT)
     _, summary, _ = play_round(300)
     assert summary["played"] == EPISODES[:1] and 10 <= summary["needed_s"] < 300
     stored = SimulatedRun().inject("pause", 5, 7, nodes=["n3"], episode="first").add_load(lambda *_: None)
