@@ -196,6 +196,7 @@ nav:
       - evidence/power.md
       - evidence/track-record.md
       - evidence/failover.md
+      - evidence/client-stacks.md
       - evidence/applications.md
       - evidence/new-findings.md
       - evidence/validation.md

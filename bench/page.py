@@ -37,6 +37,7 @@ from peers import GROUPS, PEERS
 from prove_crash_bugs import CORRECT, PLANTED
 from prove_sql import CONTROLS as SQL_CONTROLS
 from prove_sql import PUBLISHED as SQL_PUBLISHED
+from prove_stacks import CASES as STACK_CASES
 from sweep_systems import SYSTEMS
 from validation import FIGURES
 
@@ -286,6 +287,25 @@ def format_crash_bugs() -> Iterator[str]:
     yield from format_source("./dev prove crash_bugs", "crash_bugs", [*planted, *correct])
 
 
+def format_stacks() -> Iterator[str]:
+    """Yield the table of the outages of applications and their databases, each beside its probe's."""
+    newest = {row["case"]: row for row in read_newest_rows("stacks")}
+    rows = [newest[name] for name in STACK_CASES if "api" in newest.get(name, {})]
+    lines, differences = [], []
+    for row in rows:
+        outages = [row["api"], row["database"]]
+        times = [format_range([outage[key]], " s", digits=1) for outage in outages for key in ("down_s", "probe_s")]
+        lines.append((f"`{row['case']}`", row["verdict"], *times, format_range([row["lost"]]), format_range([row["doubled"]])))
+        differences += [abs(outage["down_s"] - outage["probe_s"]) for outage in outages if outage["down_s"] is not None]
+    yield from format_table("case | verdict | api down | probe | database down | probe | lost | doubled", lines)
+    yield ""
+    yield (
+        f"Of {len(STACK_CASES)} cases, {add_up(rows, 'passed')} had the expected verdict, and both outages within a second of the probes'. "
+        f"The median difference was {statistics.median(differences):.1f} s, and the largest {max(differences):.1f} s."
+    )
+    yield from format_source("./dev prove stacks", "stacks", rows)
+
+
 def format_evidence() -> dict[str, list[str]]:
     """Return the lines of each block in docs/evidence/. The function `format_NAME` generates the block NAME."""
     makers = (
@@ -298,7 +318,7 @@ def format_evidence() -> dict[str, list[str]]:
         real_pages.format_real_bugs, real_pages.format_real_findings, real_pages.format_real_controls, real_pages.format_real_hunt,
         power_pages.format_power, power_pages.format_power_misses, power_pages.format_controls, power_pages.format_hunt_untuned,
         reported_page.format_reported, scope_pages.format_recording_scopes, scope_pages.format_accepted,
-        scope_pages.format_complete_runs, waits.format_waits,
+        scope_pages.format_complete_runs, waits.format_waits, format_stacks,
     )  # fmt: skip
     return {make.__name__.removeprefix("format_"): list(wrap_paragraphs(make())) for make in makers}
 

@@ -2,6 +2,7 @@
 
     ./dev bench screenshots [--all FOLDER] [--stale-read RUN] [--cycle RUN] [--lost-writes RUN]
     ./dev bench screenshots --failover RUN      only the two pictures of the failover guide's first run
+    ./dev bench screenshots --application RUN   only the picture of the broken pool, for the guide to an application's failover
 
 Each picture comes from a real run, which is made unless its folder is given. The pictures go to docs/images/. With --all, whole pages in
 the light, dark and narrow layouts also go to FOLDER. It needs Chromium, and for new runs what `splitbrain doctor` asks for.
@@ -43,8 +44,9 @@ class Layout(NamedTuple):
 
 
 FIRST_SCREEN = Layout(1280, 800)
-WITH_FINDING = Layout(1280, 895)
-WITH_TIMELINE = Layout(1280, 2120)
+WITH_FINDING = Layout(1280, 912)
+WITH_NEXT_STEP = Layout(1280, 836)
+WITH_TIMELINE = Layout(1280, 2015)
 LAYOUTS = {"light": Layout(1280, 2600), "dark": Layout(1280, 2600, dark=True), "narrow": Layout(390, 3600)}
 MIN_WINDOW_WIDTH = 500  # Chromium opens no narrower window, so a narrower page is shown in a frame
 
@@ -102,7 +104,7 @@ def take_screenshot(page: Path, layout: Layout, out: Path) -> None:
         subprocess.run(["chromium", *options, shown.as_uri()], check=True, capture_output=True, timeout=180)
         picture = Image.open(raw).convert("RGB").crop((0, 0, layout.width, layout.height))
         picture.save(out, optimize=True)
-        if layout in (FIRST_SCREEN, WITH_FINDING, WITH_TIMELINE) and out.stat().st_size > MAX_BYTES:
+        if layout in (FIRST_SCREEN, WITH_FINDING, WITH_NEXT_STEP, WITH_TIMELINE) and out.stat().st_size > MAX_BYTES:
             picture.quantize(256, Image.Quantize.MAXCOVERAGE, kmeans=2, dither=Image.Dither.NONE).save(out, optimize=True)
     print(f"{out}: {out.stat().st_size / 1000:.0f} kB", flush=True)
 
@@ -122,11 +124,16 @@ def main() -> int:
     for name in RUNS:
         parser.add_argument(f"--{name}", dest=name, type=Path, metavar="RUN", help="use this run folder instead of a new run")
     parser.add_argument("--failover", type=Path, metavar="RUN", help="take only the pictures of this run of the failover guide")
+    parser.add_argument("--application", type=Path, metavar="RUN", help="take only the picture of this run with a broken pool")
     options = vars(parser.parse_args())
     if shutil.which("chromium") is None:
         sys.exit("error: Chromium is not installed.\nhint: apt-get install chromium")
     if options["failover"]:
         take_failover_pictures(options["failover"])
+        return 0
+    if options["application"]:
+        with tempfile.TemporaryDirectory() as project:
+            take_screenshot(write_report(options["application"], Path(project)), WITH_NEXT_STEP, IMAGES / "report-application.png")
         return 0
     for name in RUNS:
         if (folder := options[name]) is not None and not ((folder / "plan.toml").is_file() and leads_with(folder, name)):
