@@ -25,7 +25,6 @@ from splitbrain.harness.check.discarded_data import withdraw_after_discard
 from splitbrain.harness.check.doubtful_replies import check_missing_ids, describe_doubtful_replies, weigh_doubtful_replies
 from splitbrain.harness.check.doubts import withdraw_if_in_doubt
 from splitbrain.harness.check.failed_writes import annotate_failed_writes
-from splitbrain.harness.check.fault_costs import add_fault_costs
 from splitbrain.harness.check.first_check import check_soonest
 from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.check.inside import add_inside_gaps
@@ -284,6 +283,8 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
 
 
 def _describe_outages(case: Case, results: Results) -> None:
+    from splitbrain.harness.check.fault_costs import add_fault_costs
+
     with _note_if_fails("the table of fault costs", results.incomplete):
         add_fault_costs(case, results)
 

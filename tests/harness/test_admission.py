@@ -153,7 +153,11 @@ def test_look_shows_the_statements_and_the_reach(system, capsys, place):
     system.answers = [RISK._replace(free_connections=9)]
     assert main(["look", *system.places[place]]) == 0
     shown = capsys.readouterr().out
-    assert all(text in shown for text in ("create schema RUN_ID-x", "db2", "TRIGGER", "risk: a subscriber", "leaves 3 free"))
+    assert all(text in shown for text in ("db2", "TRIGGER", "risk: a subscriber", "leaves 3 free"))
+    if place in ("compose", "named"):  # in a project, the statements would bury the command to run
+        assert "--json" in shown and main(["look", *system.places[place], "--json"]) == 0
+        shown = capsys.readouterr().out
+    assert "create schema RUN_ID-x" in shown
 
 
 @everywhere
