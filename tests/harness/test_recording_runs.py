@@ -70,7 +70,7 @@ def script(tmp_path, monkeypatch):
     @contextlib.asynccontextmanager
     async def open_application(*_):
         facts = {"count_services": lambda: {"api": 1}, "list_proxies": set, "notes": [], "left_behind": [], "clock_ahead_s": 0.0}
-        yield SimpleNamespace(call=call, restart_exited=AsyncMock(return_value=[]), wait_for_workers=call, **facts)
+        yield SimpleNamespace(call=call, restart_exited=AsyncMock(return_value=[]), wait_for_workers=call, broken_containers={}, **facts)
 
     monkeypatch.setattr(scenario_runs, "open_application", open_application)
     monkeypatch.setattr(scenario_runs, "STORE_INTERVAL_S", 0.01)

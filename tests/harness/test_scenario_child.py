@@ -50,7 +50,7 @@ def script(tmp_path, monkeypatch):
 
     @contextlib.asynccontextmanager
     async def open_application(*_):
-        yield SimpleNamespace(count_services=lambda: {"api": 1}, notes=[], left_behind=[])
+        yield SimpleNamespace(count_services=lambda: {"api": 1}, notes=[], left_behind=[], broken_containers={})
 
     monkeypatch.setattr(runs, "open_application", open_application)
     monkeypatch.setattr(runs, "STORE_INTERVAL_S", 0.01)
