@@ -18,8 +18,8 @@ Row = dict[str, Any]
 
 
 def read_judged_rows(name: str) -> list[Row]:
-    """Return the runs of applications that have a verdict, except those of the commit that judged by the names of tables."""
-    return [row for row in read_rows(name) if "verdict" in row and row["commit"] != "92de515c"]
+    """Return the runs of applications that have a verdict."""
+    return [row for row in read_rows(name) if "verdict" in row]
 
 
 def read_rows(name: str) -> list[Row]:

@@ -313,7 +313,7 @@ def format_evidence() -> dict[str, list[str]]:
         format_long_runs, format_isolation, format_sql_published, format_sql_controls, format_etcd_bugs, format_recording_cost,
         format_crash_bugs, format_faults, series_pages.format_track, series_pages.format_published, series_pages.format_applications,
         series_pages.format_effects, series_pages.format_scenarios, series_pages.format_programs, series_pages.format_program_findings,
-        series_pages.format_searches, series_pages.format_comparison, series_pages.format_shrunk, series_pages.format_recordings,
+        series_pages.format_searches, series_pages.format_shrunk, series_pages.format_recordings,
         power_pages.format_power_unsafe,
         real_pages.format_real_bugs, real_pages.format_real_findings, real_pages.format_real_controls, real_pages.format_real_hunt,
         power_pages.format_power, power_pages.format_power_misses, power_pages.format_controls, power_pages.format_hunt_untuned,

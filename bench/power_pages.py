@@ -6,12 +6,10 @@ import statistics
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 
-from evidence_blocks import Row, format_names, format_range, format_source, format_table, read_rows
-from hunt import PUBLISHED, UNTUNED
+from evidence_blocks import Row, format_commits, format_names, format_range, format_source, format_table, read_rows
+from hunt import UNTUNED
 from untuned import ERROR, FOUND, OTHER, UNKNOWN, VALID
 
-BEFORE = "2ee9c129"  # the last commit whose default was a random mix for every system
-PREVIOUS = "35871548"  # the last measurement of a default whose episodes all followed a single primary
 METHODS = ("default", "realistic", "search", "periodic")
 UNSAFE = "unsafe"  # the method whose cases are settings, not seeded bugs
 LOSING_SYSTEM = "redis"  # with Sentinel; it is the one control that must be INVALID
@@ -26,25 +24,14 @@ def _group_rows(rows: Iterable[Row], key: Callable[[Row], Hashable]) -> dict[Has
     return groups
 
 
-def _select_newest(rows: Iterable[Row]) -> list[Row]:
-    """Return the newest row of each case, whatever its commit."""
-    return list({row["case"].rpartition(", at ")[0]: row for row in rows}.values())
-
-
 def _read_current_rows(name: str) -> list[Row]:
-    return _select_newest(row for row in read_rows(name) if row["commit"] != BEFORE)
+    """Return the newest row of each case and seed, whatever its commit."""
+    return list({row["case"].rpartition(", at ")[0]: row for row in read_rows(name)}.values())
 
 
 def read_current_power_rows() -> list[Row]:
-    """Return the newest try of each method, bug and seed, except those that measure a former default."""
-    rows = [row for row in _read_current_rows("power") if row["method"] != UNSAFE]
-    others = [row for row in rows if not _is_previous_default(row)]
-    # A newer measurement may have fewer seeds. The older tries must not fill in for the missing ones.
-    return others if any(row["method"] == "default" for row in others) else rows
-
-
-def _is_previous_default(row: Row) -> bool:
-    return (row["method"], row["commit"]) == ("default", PREVIOUS)
+    """Return the newest try of each method, seeded bug and seed."""
+    return [row for row in _read_current_rows("power") if row["method"] != UNSAFE]
 
 
 def _count(rows: Iterable[Row], *outcomes: str) -> int:
@@ -137,28 +124,36 @@ def format_power_unsafe() -> Iterator[str]:
 
 
 def format_power() -> Iterator[str]:
-    """Yield the shares of each method, and for comparison those of a default run that draws its faults at random."""
+    """Yield the shares of each method, and the conditions under which it was measured."""
     current = read_current_power_rows()
     if not current:
         yield NO_ROWS
         return
     yield from format_share_table(current)
+    by_method = _group_rows(current, lambda row: row["method"])
+    totals = (f"`{method}` {format_percentage(by_method[method])}" for method in METHODS if method in by_method)
+    yield from ("", f"Over all bugs, the shares are: {', '.join(totals)}.")
     if by_assertion := sum(row.get("by_assertion", False) for row in current):
         yield from ("", f"In {by_assertion} of the `realistic` tries that found their bug, only a server's assertion showed it.")
     yield from _format_method_conditions(current)
-    previous = _select_newest(filter(_is_previous_default, read_rows("power")))
-    if previous and not any(map(_is_previous_default, current)):
-        yield from ("", f"Commit `{PREVIOUS}` has fewer kinds of episode, and holds no writes:", "", *format_share_table(previous))
-        yield from _format_method_conditions(previous)
-    former = _select_newest(row for row in read_rows("power") if row["commit"] == BEFORE)
-    if former:
-        yield ""
-        yield (
-            f"Commit `{BEFORE}` shows what [episodes](../guides/schedules.md#episodes) and [the loads](../concepts/loads.md) contribute. "
-            "It has neither, and its default run draws faults at random:"
-        )
-        yield from ("", *format_share_table(former))
-        yield from _format_method_conditions(former)
+
+
+def describe_seeded_bugs() -> str:
+    """Return the README's result for the method `realistic` with its misses and commits, or "" if that has not been measured."""
+    tries = [row for row in read_current_power_rows() if row["method"] == "realistic"]
+    if not tries:
+        return ""
+    bugs = {row["bug"] for row in tries}
+    missed = bugs - {row["bug"] for row in tries if row["outcome"] == FOUND}
+    sentences = [
+        f"Language models wrote two replicated servers, and seeded {len(bugs)} bugs of published kinds in them.",
+        f"With realistic settings, {_count(tries, FOUND)} of {len(tries)} default runs found their bug; {len(missed)} bugs were missed.",
+    ]
+    if set_aside := [row for row in tries if row["set_aside"]]:
+        found = f"{_count(set_aside, FOUND)} of {len(set_aside)}"
+        sentences.append(f"On the bugs that were set aside while the faults were designed, {found} runs found theirs.")
+    sentences.append(f"Measured at {format_commits('power', tries)}.")
+    return " ".join(sentences)
 
 
 def format_power_misses() -> Iterator[str]:
@@ -198,6 +193,10 @@ def format_control_table(rows: Sequence[Row]) -> Iterator[str]:
         for system, runs in sorted(_group_rows(rows, lambda row: row["system"]).items())
     )
     yield from (*format_table("system | VALID | INVALID | undecided | load average", lines), "")
+    yield from _summarize_controls(rows)
+
+
+def _summarize_controls(rows: Sequence[Row]) -> Iterator[str]:
     losing = [row for row in rows if row["system"] == LOSING_SYSTEM]
     correct = [row for row in rows if row["system"] != LOSING_SYSTEM]
     yield (
@@ -221,7 +220,7 @@ def _describe_verdict(row: Row) -> str:
 def format_controls() -> Iterator[str]:
     """Yield the verdicts on the systems whose verdict is known."""
     rows = _read_current_rows("controls")
-    yield from (*format_control_table(rows), *_format_conditions("./dev prove controls", "controls", rows)) if rows else [NO_ROWS]
+    yield from (*_summarize_controls(rows), *_format_conditions("./dev prove controls", "controls", rows)) if rows else [NO_ROWS]
 
 
 def read_untuned_rows() -> list[Row]:
@@ -235,10 +234,9 @@ def format_hunt_untuned() -> Iterator[str]:
     if not rows:
         yield NO_ROWS
         return
-    lines = []
-    for name in UNTUNED:
-        verdicts = Counter(_describe_verdict(row) for row in rows if row["published"] == name)
-        outcome = "; ".join(f"{verdict} in {count} of {verdicts.total()}" for verdict, count in sorted(verdicts.items()))
-        lines.append((f"[{name}]({PUBLISHED[name][1]})" if name in PUBLISHED else name, outcome or "not run"))
-    yield from format_table("case | verdicts", lines)
+    sentences = [f"Of {len(rows)} runs, {_count(rows, VALID)} were VALID, and so missed the bug."]
+    sentences += [f"`{row['published']}`, seed {row['seed']}: {_describe_verdict(row)}." for row in rows if row["outcome"] != VALID]
+    if not_run := UNTUNED.keys() - {row["published"] for row in rows}:
+        sentences.append(f"There is no run of {format_names(sorted(not_run))}.")
+    yield " ".join(sentences)
     yield from _format_conditions("./dev bench hunt --untuned", "hunt_untuned", rows)

@@ -1,10 +1,9 @@
 """Measures whether the verdict names the one harmful fault among five harmless ones, in real runs on the local cluster.
 
-    ./dev prove causes [CASE...] [--jobs=4] [--before=CHECKOUT]
+    ./dev prove causes [CASE...] [--jobs=4]
 
-With --before, each case is also run by the Splitbrain in that checkout's .venv. Only the short verdict is scored. A control has the
-harmless faults alone, and must lose nothing. A case is finished once it has lost writes, whatever the verdict blames, so resuming never
-repeats a wrong answer. The figures go to docs/evidence/causes.md.
+Only the short verdict is scored. A control has the harmless faults alone, and must lose nothing. A case is finished once it has lost
+writes, whatever the verdict blames, so resuming never repeats a wrong answer. The figures go to docs/evidence/causes.md.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from evidence_blocks import Row, format_table, read_newest_rows
-from validation import TOP, Validation, describe_commit, read_int_option, select_cases
+from validation import TOP, Validation, read_int_option, select_cases
 
 PAGE = TOP / "docs" / "evidence" / "causes.md"
 STORE = TOP / "store" / "causes"
@@ -135,14 +134,14 @@ def list_named_lines(output: str, rows: list[Row], injections: dict[int, Row]) -
     return list(dict.fromkeys(named))
 
 
-def run_case(case: Case, checkout: Path) -> Row:
-    """Run a case with the Splitbrain of a checkout, and score its verdict."""
+def run_case(case: Case) -> Row:
+    """Run a case, and score its verdict."""
     store = Path(tempfile.mkdtemp(dir=STORE))
     seconds = write_schedule(case, store / "faults.toml")
     options = f"{case.system.arguments} --cluster local --workload {case.workload} --rate 60 --healthy 1 --time-limit {seconds:.1f}"
-    command = [str(checkout / ".venv/bin/python"), "-P", "-m", "splitbrain", "run", *shlex.split(options)]
+    command = [sys.executable, "-P", "-m", "splitbrain", "run", *shlex.split(options)]
     command += ["--seed", str(case.position or 0), "--schedule", str(store / "faults.toml"), "--store", str(store)]
-    done = subprocess.run(command, cwd=checkout, capture_output=True, text=True, stdin=subprocess.DEVNULL)
+    done = subprocess.run(command, cwd=TOP, capture_output=True, text=True, stdin=subprocess.DEVNULL)
     (store / "verdict.txt").write_text(done.stdout + done.stderr)
     path = next(store.glob("*/results.json"), None)
     if path is None:
@@ -156,9 +155,9 @@ def run_case(case: Case, checkout: Path) -> Row:
     return {"passed": lost > 0 and len(injections) > len(case.system.harmless), "harmful": case.position, "named": named, **figures}
 
 
-def summarize(name: str) -> list[object]:
-    """Return the cells of the page's row for a file of figures; [] if it has no finished case."""
-    rows = [row for row in read_newest_rows(name) if row["passed"] and "named" in row]
+def summarize() -> list[object]:
+    """Return the cells of the page's row; [] if no case is finished."""
+    rows = [row for row in read_newest_rows("causes") if row["passed"] and "named" in row]
     if not rows:
         return []
     return [
@@ -174,31 +173,23 @@ def summarize(name: str) -> list[object]:
 def write_page() -> None:
     """Print the table of all stored figures, and put it into the evidence page."""
     columns = "commit | runs | harmful fault named first | named alone | only harmless ones named | median number named"
-    table = "\n".join(format_table(columns, filter(None, map(summarize, ("causes-before", "causes")))))
+    table = "\n".join(format_table(columns, filter(None, [summarize()])))
     print(table)
     PAGE.write_text(TABLE.sub(f"{table}\n", PAGE.read_text()))
 
 
 def main() -> int:
     """Run the cases that are not finished. Return 0 if all are then."""
-    cases, checkouts = list_cases(), {Validation("causes"): TOP}
-    if before := next((word.partition("=")[2] for word in sys.argv if word.startswith("--before=")), ""):
-        if not Path(before, ".venv/bin/python").exists():
-            sys.exit(f"--before={before} has no .venv; run ./dev setup there")
-        earlier = Validation("causes-before")
-        earlier.commit = describe_commit(Path(before))
-        checkouts[earlier] = Path(before).resolve()
+    cases, validation = list_cases(), Validation("causes")
     STORE.mkdir(parents=True, exist_ok=True)
 
-    def run(job: tuple[str, Validation]) -> None:
-        name, validation = job
-        if cases[name].position is not None or checkouts[validation] == TOP:  # a control says nothing about the verdict
-            validation.run_case(name, lambda: run_case(cases[name], checkouts[validation]))
+    def run(name: str) -> None:
+        validation.run_case(name, lambda: run_case(cases[name]))
 
     with ThreadPoolExecutor(read_int_option("jobs", 4)) as pool:
-        list(pool.map(run, [(name, validation) for name in select_cases(cases) for validation in checkouts]))
+        list(pool.map(run, select_cases(cases)))
     write_page()
-    return max(validation.finish() for validation in checkouts)
+    return validation.finish()
 
 
 if __name__ == "__main__":

@@ -7,15 +7,15 @@ import tomllib
 from collections.abc import Iterator, Sequence
 
 import evidence_blocks
-from evidence_blocks import Row, format_names, format_range, format_source, format_table, read_rows
-from real_cases import BEFORE, BUGS, CASES, CONTROLS, HUNT, VERSIONS
+from evidence_blocks import Row, format_commits, format_names, format_range, format_source, format_table, read_rows
+from real_cases import BUGS, CASES, CONTROLS, HUNT, VERSIONS
 from untuned import ERROR, FOUND, OTHER, UNKNOWN, VALID
 
 BUG, FALSE_ALARM = "bug", "false alarm"
 INVALID = (FOUND, OTHER)
 VERDICTS = {FOUND: "INVALID", OTHER: "INVALID", VALID: "VALID", UNKNOWN: "UNKNOWN", ERROR: "no verdict"}
 NO_ROWS = "No runs are stored."
-SHORT_RUN_S = 60  # about the whole of a run at BEFORE
+SHORT_RUN_S = 60
 
 
 def read_real_findings() -> dict[str, Row]:
@@ -24,9 +24,9 @@ def read_real_findings() -> dict[str, Row]:
     return tomllib.loads(path.read_text()) if path.is_file() else {}
 
 
-def read_part(part: str, is_before: bool = False) -> list[Row]:
+def read_part(part: str) -> list[Row]:
     """Return the newest row of each case and seed. Each gets `findings`: name -> label of those that explain it."""
-    rows = (row for row in read_rows("real") if row["part"] == part and (row["commit"] == BEFORE) == is_before)
+    rows = (row for row in read_rows("real") if row["part"] == part)
     newest = {(row["name"], row["seed"]): row for row in rows}
     findings = read_real_findings()
     for row in newest.values():
@@ -67,32 +67,26 @@ def _format_load(rows: Sequence[Row]) -> str:
     return format_range((row["mean_load"] for row in rows), digits=1)
 
 
-def _summarize_side(title: str, rows: Sequence[Row]) -> tuple[object, ...]:
+def format_real_bugs() -> Iterator[str]:
+    """Yield the totals, and each run's verdict on every listed version."""
+    rows = read_part(BUGS)
+    if not rows:
+        yield NO_ROWS
+        return
     hits = _select_hits(rows)
     episodes = statistics.median(len(row.get("episodes", ())) for row in rows)
     found = (len(_name_bugs(rows)), f"{len(hits)} of {len(rows)}", _count_early(hits))
-    return title, *found, f"{episodes:g}", _format_median_wall(rows), _format_load(rows)
-
-
-def format_real_bugs() -> Iterator[str]:
-    """Yield the totals of both defaults, and each run's verdict on every listed version."""
-    before, after = read_part(BUGS, is_before=True), read_part(BUGS)
-    sides = {f"30 s (`{BEFORE}`)": before, "today's": after}
-    columns = f"default | distinct bugs | runs with a bug | within {SHORT_RUN_S} s | median episodes | median wall time | load average"
-    yield from format_table(columns, (_summarize_side(title, rows) for title, rows in sides.items() if rows))
-    lines = (
-        (f"`{name}`", f"[{version['bug']}]({version['source']})", _describe_runs(name, before), _describe_runs(name, after))
-        for name, version in VERSIONS.items()
-    )
-    yield from ("", *format_table("version | listed bug | default of 30 s | today's default", lines))
-    for command, rows in ((f"./dev bench real --commit {BEFORE}", before), ("./dev bench real", after)):
-        if rows:
-            yield from format_source(command, "real", rows)
+    columns = f"distinct bugs | runs with a bug | within {SHORT_RUN_S} s | median episodes | median wall time | load average"
+    yield from format_table(columns, [(*found, f"{episodes:g}", _format_median_wall(rows), _format_load(rows))])
+    lines = ((f"`{name}`", f"[{version['bug']}]({version['source']})", _describe_runs(name, rows)) for name, version in VERSIONS.items())
+    yield from ("", *format_table("version | listed bug | verdicts, by seed", lines))
+    yield from format_source("./dev bench real", "real", rows)
 
 
 def format_real_findings() -> Iterator[str]:
-    """Return the table of what the investigations found."""
-    lines = ((f"`{name}`", finding["label"], finding["evidence"]) for name, finding in read_real_findings().items())
+    """Return the table of the findings that explain a run which the page shows."""
+    shown = {name for part in CASES for row in read_part(part) for name in row["findings"]}
+    lines = ((f"`{name}`", finding["label"], finding["evidence"]) for name, finding in read_real_findings().items() if name in shown)
     return format_table("finding | label | evidence", lines)
 
 
@@ -133,23 +127,21 @@ def format_real_hunt() -> Iterator[str]:
     yield from format_source("./dev bench real --parts hunt", "real", rows)
 
 
-def describe_real_bugs() -> tuple[str, list[str]] | None:
-    """Return the README's result and its caveats, or None until today's default has run on every version."""
-    before, after = read_part(BUGS, is_before=True), read_part(BUGS)
-    if VERSIONS.keys() - {row["name"] for row in after}:
-        return None
-    hits = _select_hits(after)
-    result = (
-        f"On {len(VERSIONS)} versions of real systems with a known bug, the default found {len(_name_bugs(after))} distinct bugs, in "
-        f"{len(hits)} of {len(after)} runs. The versions were listed in advance, and the bugs are model-labelled."
-    )
+def describe_real_bugs() -> str:
+    """Return the README's result with its misses and commits, or "" until the default has run on every version."""
+    rows, controls = read_part(BUGS), read_part(CONTROLS)
+    if VERSIONS.keys() - {row["name"] for row in rows}:
+        return ""
+    hits = _select_hits(rows)
     missed = VERSIONS.keys() - {row["name"] for row in hits}
-    caveats = [
-        f"It found no bug in {len(missed)} of the versions. A bug found need not be the listed one.",
-        f"The median run took {_format_median_wall(after)}; {_count_early(hits)} runs showed their violation within {SHORT_RUN_S} s.",
+    sentences = [
+        f"On {len(VERSIONS)} versions of real systems with a known bug, the default faults found {len(_name_bugs(rows))} distinct bugs "
+        f"(model-labelled), in {len(hits)} of {len(rows)} runs.",
+        f"They found none in {len(missed)} of the versions.",
     ]
-    if before:
-        caveats[-1] += f" An earlier default, with runs of {_format_median_wall(before)}, found {len(_name_bugs(before))} bugs."
-    if controls := read_part(CONTROLS):
-        caveats.append(_summarize_controls(controls))
-    return result, caveats
+    if uncounted := sum(row["outcome"] in INVALID for row in rows) - len(hits):
+        sentences.append(f"INVALID runs without a confirmed bug: {uncounted}.")
+    if controls:
+        sentences.append(_summarize_controls(controls))
+    sentences.append(f"Measured at {format_commits('real', [*rows, *controls])}.")
+    return " ".join(sentences)

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import csv
-import math
 import re
-import statistics
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
@@ -21,14 +19,12 @@ from evidence_blocks import (
     read_rows,
 )
 from hunt import OTHER_ANOMALIES, PUBLISHED, PUBLISHED_CONTROLS, SEARCHES
-from program_list import CONTROLS
+from program_list import CONTROLS, FURTHER_PROGRAMS
 from program_list import PROGRAMS as SWEPT
 from prove_applications import KNOWN, PROGRAMS
 from prove_effects import CASES as WITHOUT_RULES
 from prove_recordings import CASES as RECORDED
 from prove_recordings import judge_finding
-from prove_search import FINDINGS as SEARCHED
-from prove_search import SIDES
 from validation import FIGURES
 
 from splitbrain.harness.check.findings import RISKY, read_findings
@@ -73,6 +69,12 @@ def format_track() -> Iterator[str]:
     yield from format_table("system | versions | findings | runs that showed them", lines)
     if missed := [f"`{name}` (in {runs.count(False)} of {len(runs)})" for name, runs in risky.items() if not all(runs)]:
         yield from ("", f"These were missed in some runs: {', '.join(missed)}.")
+    stored = [row for row in read_rows("track") if row["side"] == RISKY and row["finding"].partition("/")[0] not in OWN_SYSTEMS]
+    yield ""
+    yield (
+        f"With the runs of [discarded commands](#caveats), {add_up(stored, 'right')} of {len(stored)} runs on other projects' systems "
+        "showed the anomaly."
+    )
     with_commit = find_track_commits(results)
     yield ""
     yield (
@@ -92,6 +94,8 @@ def format_published() -> Iterator[str]:
         outcome = "; ".join(f"{verdict} in {count} of {len(rows)} runs" for verdict, count in sorted(verdicts.items())) or "not run"
         groups.setdefault(outcome, []).append(f"[{name}]({source})")
     yield from format_table("finding | verdicts", ((", ".join(links), outcome) for outcome, links in groups.items()))
+    reproduced = list(judge_published().values())
+    yield from ("", f"Splitbrain missed {reproduced.count(False)} of {len(reproduced)} published findings.")
     yield from format_source("./dev bench hunt", "hunt", shown)
 
 
@@ -198,8 +202,13 @@ def format_recordings() -> Iterator[str]:
     yield from format_table("application | defects | reported earlier", lines)
     first_runs = [(name, own[0]) for (name, _), own in runs.items() if not own[0].get("scope")]
     untuned = sum((count_judgements(name, row) for name, row in first_runs), Counter[str]())
+    every = [defect for found in defects.values() for defect in found.values()]
+    minor = sum(defect["severity"] == "low" for defect in every)
+    reported = sum(bool(defect["report"]) for defect in every)
+    aided = sum("aid" in defect for defect in every)
     sentences = [
-        f"In all, {sum(map(len, defects.values()))} defects in {len(defects)} applications.",
+        f"Of {len(every)} model-labelled defects in {len(defects)} applications, {minor} are minor, and {reported} had been reported.",
+        f"Plain requests reproduce {len(every) - aided}, and {aided} need a slowed database.",
         f"In each script's first run, before any tuning to it, {untuned['harmless']} of {untuned.total()} findings were harmless.",
     ]
     for name, own in ((name, own) for (name, _), own in read_recordings().items() if RECORDED[name].planted == "none"):
@@ -253,14 +262,21 @@ def read_program_findings() -> list[Row]:
 
 
 def format_program_findings() -> Iterator[str]:
-    """Return the table of the crash findings in other programs."""
+    """Yield the table of the crash findings in other programs, and the totals of those that count."""
     lines = []
     for row in read_program_findings():
         notes = {"reported earlier": row["reported"] == "yes", "not counted": row["counted"] == "no", "missed": row["found by"] != "sweep"}
         remark = ", ".join(note for note, applies in notes.items() if applies)
         link = f"[{row['finding']}](../../bench/new/{row['script']})"
         lines.append((row["program"], f"{link} ({remark})" if remark else link))
-    return format_table("program | finding", lines)
+    yield from format_table("program | finding", lines)
+    counted = [row for row in read_program_findings() if row["counted"] == "yes"]
+    swept = [row for row in counted if row["found by"] == "sweep"]
+    yield ""
+    yield (
+        f"Sweeps of {len(SWEPT) + len(FURTHER_PROGRAMS)} programs gave {len(swept)} counted findings in "
+        f"{len({row['program'] for row in swept})} of them, and missed {len(counted) - len(swept)}."
+    )
 
 
 def format_searches() -> Iterator[str]:
@@ -273,46 +289,6 @@ def format_searches() -> Iterator[str]:
         f"{add_up(newest.values(), 'unknown')} were UNKNOWN. They found {' and '.join(found) or 'nothing'}."
     )
     yield from format_source("./dev bench hunt", "hunt", newest.values())
-
-
-def _median(side: Row) -> tuple[float, bool]:
-    """Return the median time to the first anomaly, and whether it is exact. If it is not, it is a lower bound."""
-    trials = list(zip(side["first_s"], side["searched_s"], strict=True))
-    least = statistics.median(searched_s if first_s is None else first_s for first_s, searched_s in trials)
-    return least, least == statistics.median(math.inf if first_s is None else first_s for first_s, _ in trials)
-
-
-def _format_speedup(ours: tuple[float, bool], baseline: tuple[float, bool]) -> str:
-    """Return how many times as fast the search was as random faults, given the `_median` of each."""
-    bound = {(True, True): "", (True, False): "over ", (False, True): "under "}.get((ours[1], baseline[1]))
-    return "-" if bound is None else f"{bound}{baseline[0] / ours[0]:.1f}"
-
-
-def format_comparison() -> Iterator[str]:
-    """Yield the table that compares the search with random faults, and a summary."""
-    sides = {row["case"]: row for row in read_newest_rows("search") if row["passed"]}
-    lines, speeds, behaviour_ratios, shown = [], [], [], []
-    for name in SEARCHED:
-        if len(both := [sides[case] for how in SIDES if (case := f"{name}, {how}") in sides]) < len(SIDES):
-            continue
-        shown += both
-        ours, baseline = medians = [_median(side) for side in both]
-        speeds += [baseline[0] / ours[0]] if ours[1] else []
-        if minutes := min(len(side["behaviours"]) for side in both):
-            behaviour_ratios.append(both[0]["behaviours"][minutes - 1] / both[1]["behaviours"][minutes - 1])
-        firsts = [f"{'' if exact else 'over '}{seconds:.0f} s" for seconds, exact in medians]
-        lines.append((name, *firsts, _format_speedup(ours, baseline)))
-    if not speeds or not behaviour_ratios:
-        yield "Too few trials yet."
-        return
-    yield from format_table("finding | search | random | speedup", lines)
-    yield ""
-    yield (
-        f"The search found {len(speeds)} of the {len(lines)} anomalies in most of its trials. On these it was at least "
-        f"{statistics.geometric_mean(speeds):.1f} times as fast as random faults (geometric mean). It saw "
-        f"{statistics.median(behaviour_ratios):.1f} times as many behaviours (median)."
-    )
-    yield from format_source("./dev prove search", "search", shown)
 
 
 def format_shrunk() -> Iterator[str]:

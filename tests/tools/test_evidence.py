@@ -70,3 +70,29 @@ def test_a_failed_case_is_named(page, monkeypatch, tmp_path, name, case, change,
         file.write(json.dumps({**row, **change, "passed": False}) + "\n")
     monkeypatch.setattr("evidence_blocks.FIGURES", figures)
     assert shown in " ".join(page.format_evidence()[name])
+
+
+def test_anomalies_of_our_own_examples_are_not_counted(page, monkeypatch):
+    pages = page.series_pages
+
+    def count():
+        return int(re.search(r"\d+", next(pages.format_track()))[0])
+
+    others = count()
+    monkeypatch.setattr(pages, "OWN_SYSTEMS", ())
+    own = [each for each in pages.read_findings(pages.FINDINGS) if each.system in ("quorum_store", "order_service")]
+    assert own and count() == others + len(own)
+
+
+def test_the_track_record_names_its_misses(page):
+    published = page.series_pages.judge_published()
+    assert published["nats-6888"] and "nats-6888-control" not in published
+    assert not published["etcd-17780"], "its run showed another anomaly"
+    assert f"{list(published.values()).count(False)} of {len(published)}" in " ".join(page.series_pages.format_published())
+
+
+def test_defects_are_called_model_labelled_and_their_aids_are_declared(page):
+    assert "model-labelled" in " ".join(page.series_pages.format_recordings())
+    for script in (TOP / "bench" / "applications").glob("*/reproduce.py"):
+        slows_database = any(word in script.read_text() for word in ("pg_sleep", "SLEEP(", "STALL"))
+        assert slows_database == ("\naid = " in script.with_name("findings.toml").read_text()), script

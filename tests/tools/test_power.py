@@ -2,6 +2,7 @@
 
 import importlib
 import json
+import re
 import sys
 from pathlib import Path
 
@@ -14,7 +15,7 @@ TOP = Path(__file__).resolve().parents[2]
 def bench(monkeypatch, tmp_path):
     """Return a function that imports a module of bench/. The modules' figures are in `tmp_path`."""
     monkeypatch.syspath_prepend(TOP / "bench")
-    importlib.import_module("headlines")  # first, or the modules that it imports would keep the patched folder
+    importlib.import_module("page")  # first, or the modules that it imports would keep the patched folder
     monkeypatch.setattr(sys, "argv", ["bench"])
     monkeypatch.setattr("evidence_blocks.FIGURES", tmp_path)
     monkeypatch.setattr("validation.FIGURES", tmp_path)
@@ -83,13 +84,12 @@ def test_set_aside_bugs_are_neither_selected_nor_named_without_the_option(bench)
     assert not set(hidden) & set(str(refusal.value).split(", "))
 
 
-def test_older_seeds_and_unsafe_settings_do_not_enter_the_share_of_a_new_default(bench, tmp_path):
+def test_unsafe_settings_do_not_enter_the_share_of_the_seeded_bugs(bench, tmp_path):
     pages = bench("power_pages")
-    previous = [make_try("raft/a", "found", commit=pages.PREVIOUS, seed=seed) for seed in (1, 2)]
     unsafe = make_try("no-fsync", "found", method="unsafe") | {"line": "quorum_store"}
-    write_rows(tmp_path / "power.jsonl", [*previous, make_try("raft/a", "valid"), unsafe])
+    write_rows(tmp_path / "power.jsonl", [make_try("raft/a", "valid"), unsafe])
     shares = [line.split(" | ")[2] for line in pages.format_power() if line.startswith("| `")]
-    assert shares == ["0 % (0 of 1)", "100 % (2 of 2)"]
+    assert shares == ["0 % (0 of 1)"]
     assert "| `quorum_store` | 1 of 1 | 10 s | 40 s |" in pages.format_power_unsafe()
 
 
@@ -101,20 +101,30 @@ def test_the_shares_keep_versions_and_set_aside_bugs_apart(bench, tmp_path):
         make_try("raft/a", "found", seed=2),
         make_try("raft/a", "unknown", seed=3),
         make_try("raft/b", "other", set_aside=True, broken=["not-recovered"]),
-        make_try("raft/a", "valid", commit=pages.BEFORE),
     ]
     write_rows(tmp_path / "power.jsonl", rows)
     assert [line for line in pages.format_power() if line.startswith("| `default`")] == [
         "| `default` | 1 open | 66 % (2 of 3) | 15 s | 40 s | 0 | 1 |",
         "| `default` | 1 set aside | 0 % (0 of 1) | - | - | 1 | 0 |",
-        "| `default` | 1 open | 0 % (0 of 1) | - | - | 0 | 0 |",
     ]
     assert list(pages.format_power_misses())[2:-2] == [
         "| `raft/a` | 2 of 3; 1 unknown |",
         "| `raft/b` (set aside) | 0 of 1; 1 not-recovered |",
     ]
-    headline = next(bench("headlines")._describe_power())
-    assert headline.caveats == ["One default run of 30 s finds 50 % of the bugs, and 0 % of those set aside."]
+
+
+def test_the_headline_has_the_newest_realistic_try_of_each_seed_and_its_commit(bench, tmp_path):
+    rows = [
+        make_try("raft/a", "found", "replaced", "realistic"),
+        make_try("raft/a", "found", "older", "realistic", seed=2),
+        make_try("raft/a", "valid", "new", "realistic"),
+        make_try("raft/b", "other", "new", "realistic", set_aside=True),
+        make_try("raft/b", "found", "unrelated", "search", set_aside=True),
+    ]
+    write_rows(tmp_path / "power.jsonl", rows)
+    headline = bench("power_pages").describe_seeded_bugs()
+    assert re.findall(r"\d+ of \d+", headline) == ["1 of 3", "0 of 1"]
+    assert re.findall(r"`(\w+)`", headline) == ["older", "new"]
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 import importlib
 import json
+import re
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -31,7 +32,7 @@ def test_each_finding_explains_stored_invalid_runs(bench):
 def test_only_investigated_bugs_count_and_each_counts_once(bench, monkeypatch, tmp_path):
     pages = bench("real_pages")
     monkeypatch.setattr("evidence_blocks.FIGURES", tmp_path)
-    assert pages.describe_real_bugs() is None
+    assert not pages.describe_real_bugs()
     names = list(pages.VERSIONS)
     common = {"part": "bugs", "commit": "new", "seed": 1, "first_s": 70, "wall_s": 90, "mean_load": 1}
     rows = [{**common, "case": name, "name": name, "outcome": "found" if name in names[:4] else "valid"} for name in names]
@@ -40,7 +41,27 @@ def test_only_investigated_bugs_count_and_each_counts_once(bench, monkeypatch, t
     table = "\n".join(pages.format_real_bugs())
     assert f"| 1 | 2 of {len(names)} | 0 |" in table
     assert table.count("not investigated") == 1 and table.count("| VALID |") == len(names) - 4
-    assert f"2 of {len(names)}" in pages.describe_real_bugs()[0]
+    assert f"2 of {len(names)}" in pages.describe_real_bugs()
+
+
+def test_a_newer_run_replaces_only_its_seed_and_inherits_no_finding(bench, monkeypatch, tmp_path):
+    pages = bench("real_pages")
+    monkeypatch.setattr("evidence_blocks.FIGURES", tmp_path)
+    common = {"part": "bugs", "outcome": "found", "first_s": 70, "wall_s": 90, "mean_load": 1}
+    rows = [
+        {**common, "case": f"{name} at {commit}", "name": name, "seed": seed, "commit": commit}
+        for seed, commit in ((1, "replaced"), (2, "older"), (1, "new"))
+        for name in pages.VERSIONS
+    ]
+    (tmp_path / "real.jsonl").write_text("\n".join(map(json.dumps, rows)))
+    name = rows[0]["name"]
+    findings = (f"{commit} = {{label='bug', evidence='', runs=['{name} at {commit}']}}" for commit in ("replaced", "older"))
+    (tmp_path / "real_findings.toml").write_text("\n".join(findings))
+    headline = pages.describe_real_bugs()
+    runs = 2 * len(pages.VERSIONS)
+    assert f" 1 of {runs}" in headline and str(runs - 1) in headline
+    assert re.findall(r"`(\w+)`", headline) == ["older", "new"]
+    assert re.findall(r"`(\w+)`", " ".join(pages.format_real_findings())) == ["older"]
 
 
 @pytest.mark.parametrize(("load", "is_admitted"), [(3.9, True), (4.0, False)])
