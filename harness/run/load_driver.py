@@ -38,7 +38,7 @@ from splitbrain.harness.core.protocols.capabilities import is_blocking
 from splitbrain.harness.core.protocols.conditions import Overlap
 from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.points import TRACER_LOST
-from splitbrain.harness.core.protocols.schedule import EPISODES_EVENT, RECOVERED, SERVED, EpisodeStage
+from splitbrain.harness.core.protocols.schedule import EPISODES_EVENT, RECOVERED, SERVED, SNAPSHOT_TAKEN, EpisodeStage
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.system_files import FileTarget
@@ -71,6 +71,7 @@ from splitbrain.harness.run.reads_first import ReadsFirst, WriteGate
 from splitbrain.harness.run.rejoin_watcher import RejoinWatcher, probe_node
 from splitbrain.harness.run.settling import MIN_SETTLE_S, PendingFailovers, Settling
 from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.run.snapshot_watcher import SnapshotWatcher, list_snapshot_texts
 from splitbrain.harness.run.stalls import watch_stalls
 from splitbrain.harness.run.write_sampler import WritePool, WriteSampler, can_sample
 from splitbrain.harness.store.events import EventLog
@@ -177,6 +178,9 @@ class LoadDriver:
         watchers += [asyncio.create_task(self._watch_ready(node, interpreter)) for fact, node in driver.facts() if fact == "ready"]
         evidence = [fact for fact, _ in driver.facts() if fact in (SERVED, RECOVERED) and self._may_probe()]
         watchers += [asyncio.create_task(self.progress.watch(fact, interpreter.notify)) for fact in evidence]
+        if (SNAPSHOT_TAKEN, "") in driver.facts():
+            snapshots = SnapshotWatcher(self.folder / "logs", list_snapshot_texts(self.target))
+            watchers.append(asyncio.create_task(snapshots.watch(interpreter.notify)))
         self.settling = Settling(max(MIN_SETTLE_S, self.target.settle_s), self.settle_s, lambda: self.healer.healed_s, self._check_settled)
         watchers.append(asyncio.create_task(self.settling.watch()))
         watchers.append(asyncio.create_task(self._stop_on_interrupt()))

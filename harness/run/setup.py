@@ -32,6 +32,7 @@ from splitbrain.harness.run.default_load import accepts_loss, choose_loss_worklo
 from splitbrain.harness.run.operator_faults import find_reservations, list_hooks, restrict_mechanisms
 from splitbrain.harness.run.status_sampler import list_invariants
 from splitbrain.harness.run.steps import read_steps
+from splitbrain.harness.run.snapshot_watcher import check_snapshot_condition, transfers_snapshots
 from splitbrain.harness.store.crashes import SweepSettings, read_crash
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import (
@@ -139,6 +140,7 @@ class Setup(NamedTuple):
             known["unpromised"] |= {**unsuitable, **self.unpromised}
         if not plan.attach:  # a search chooses its episodes before any node exists
             known.setdefault("has_controllers", expects_controllers(self.target, nodes))
+        known["transfers_snapshots"] = transfers_snapshots(self.target)
         known.setdefault("hazards", self.hazards)
         return find("schedules", "driver")(request, ScheduleCluster(nodes, is_copy=bool(plan.compose_files), **known))
 
@@ -270,6 +272,7 @@ def _check_schedule(setup: Setup, driver: Any) -> frozenset[str]:
     plan = setup.plan
     if plan.schedule:
         _check_primary(setup.target, driver.primary_need)
+        check_snapshot_condition(setup.target, driver.facts())
     for name in driver.asked:
         if name not in driver.loose and (why := setup.unpromised.get(driver.faults[name].effect)):
             other = "pause" if "process" in setup.target.unpromised() else "kill"

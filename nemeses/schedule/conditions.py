@@ -9,6 +9,7 @@ node is primary, which nodes serve). So whole schedules can be tested in simulat
     NAME done                     that line's turn is over: its fault has been undone, was skipped or has failed
     heal                          the fault of any line starts being undone
     node ready n2                 n2 serves again
+    snapshot-taken                a node logs a text that the target's `snapshot_logs` names
     writes acknowledged > 100     more than 100 "write" operations ended as ok ("failed": fail, "unknown": info; "ops": any f),
                                   counted from the start of the fault phase (`when`) or of the fault (`until`)
     ... since NAME begins         counted from that event instead, each time it happens
@@ -26,16 +27,17 @@ from splitbrain.harness.core.aliases import Aliases, resolve_name
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import FAIL, INFO, OK, Op
 from splitbrain.harness.core.protocols.points import Point
+from splitbrain.harness.core.protocols.schedule import SNAPSHOT_TAKEN
 
 OUTCOMES = {"acknowledged": OK, "failed": FAIL, "unknown": INFO}
 ANY_OPERATION = "ops"
-FACTS = ("ready", "primary-changed")  # the events that the run has to poll the cluster for
+FACTS = ("ready", "primary-changed", SNAPSHOT_TAKEN)  # the events that the run has to poll the cluster for
 _COUNT = re.compile(r"([\w-]+) (acknowledged|failed|unknown) (>=?) (\d{1,9})(?: since (.+))?")
 _LINE = re.compile(r"(?:line (\d{1,5})|([A-Za-z][\w-]*)) (begins|heals|ends|done)")
 _READY = re.compile(r"node ready (\S+)")
 CONDITION_HINT = (
     'write "primary-changed", "NAME begins", "NAME heals", "NAME ends" (of a line with name = "NAME"), "line 2 ends", "heal", '
-    '"node ready n2", "writes acknowledged > 100", "writes acknowledged > 20 since NAME begins", "before fsync wal/*"'
+    '"node ready n2", "snapshot-taken", "writes acknowledged > 100", "writes acknowledged > 20 since NAME begins", "before fsync wal/*"'
 )
 
 
@@ -43,7 +45,7 @@ class ScheduleEvent(NamedTuple):
     """Something that a line of the schedule can wait for.
 
     `what` is the type of event, and `of` its subject: a line's index for "begins", "heals", "ends" and "done"; that index as text
-    for "point"; a node for "ready"; and "" for "primary-changed" and "heal".
+    for "point"; a node for "ready"; and "" for the others.
     """
 
     what: str
@@ -105,8 +107,8 @@ def parse_condition(
 def _parse_event(normalized: str, location: str, line_indexes: Mapping[str, int], line_count: int, nodes: Sequence[str]) -> ScheduleEvent:
     if normalized in ("primary-changed", "primary changed"):
         return ScheduleEvent("primary-changed")
-    if normalized == "heal":
-        return ScheduleEvent("heal")
+    if normalized in ("heal", SNAPSHOT_TAKEN):
+        return ScheduleEvent(normalized)
     if match := _READY.fullmatch(normalized):
         if nodes and match[1] not in nodes:
             raise UsageError(f"{location}: {match[1]!r} is not a node", way_out=f"available nodes: {', '.join(nodes)}")

@@ -86,6 +86,7 @@ class ScheduleDriver:
         wanted = [name for name in (*fault_names, *request.chosen, *(list_withheld_faults(path) if path else ())) if name in self.faults]
         self._note_left_out(wanted)
         self.left_out_episodes: dict[str, list[str]] = {}
+        self._episodes_limit_s = request.round_limit_s or request.time_limit_s
         file_lines, episodes = self._read_request(request, cluster)
         self.is_single_round = bool(episodes and request.round_limit_s)
         if self.is_single_round:
@@ -193,7 +194,7 @@ class ScheduleDriver:
         if not cluster.is_copy:
             return lines, episodes
         if episodes:
-            return lines, blackout.advance_blackout(episodes, request.failover_s, request.round_limit_s or request.time_limit_s)
+            return lines, blackout.advance_blackout(episodes, request.failover_s, self._episodes_limit_s)
         if line := blackout.make_blackout(self.faults, self._context):
             # It falls into the mix's quiet start, but is listed last: the mix's lines refer to each other by number.
             lines.append(msgspec.structs.replace(line, loose=True))
@@ -202,7 +203,7 @@ class ScheduleDriver:
     def _read_file(self, path: Path, cluster: ScheduleCluster) -> tuple[list[Line], list[Episode]]:
         """Return a file's lines and its playable episodes. If it has none of those, the file that it names in `otherwise` replaces it."""
         data, context = load_schedule(path), self._context
-        features = list_features(cluster)
+        features = list_features(cluster, self._episodes_limit_s)
         uninstalled = cluster.hooks.difference(self.faults)  # an editable installation keeps the entry points that it began with
         listed = read_episodes(data, path, context, features - uninstalled)
         missing = {episode.path: list_missing_faults(episode, context) for episode in listed}  # files in two folders may share a name

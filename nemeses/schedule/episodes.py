@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.durations import is_time, parse_seconds
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster
@@ -29,7 +30,7 @@ from splitbrain.nemeses.schedule.line import Line, ScheduleContext
 from splitbrain.nemeses.schedule.schedule_file import load_schedule, read_lines, schedule_path
 
 EPISODE_KEYS = ("schedule", "group", "requires", "due")
-FEATURES = ("peers", "single-node", "membership", "maintenance", "controllers")
+FEATURES = ("peers", "single-node", "membership", "maintenance", "controllers", "snapshots", "long-run")
 MIN_REPLACEABLE_MEMBERS = 3
 EPISODE_HINT = 'write one [[episode]] for each, with schedule = "isolate-primary"'
 
@@ -49,14 +50,18 @@ class Episode(NamedTuple):
         return [msgspec.structs.replace(line, loose=True) for line in read_lines(self.tables, str(self.path), context)]
 
 
-def list_features(cluster: ScheduleCluster) -> set[str]:
-    """Return the FEATURES of a system. While its nodes are unknown, it is taken to have several."""
+def list_features(cluster: ScheduleCluster, limit_s: float = 0.0) -> set[str]:
+    """Return the FEATURES of a system, in a run of at most `limit_s`. While its nodes are unknown, it is taken to have several."""
     members = cluster.members or len(cluster.nodes) or MIN_REPLACEABLE_MEMBERS
     features = {"peers" if members > 1 else "single-node", *cluster.hooks}
     if members < MIN_REPLACEABLE_MEMBERS:
         features.discard("membership")
     if cluster.has_controllers:
         features.add("controllers")
+    if cluster.transfers_snapshots:
+        features.add("snapshots")
+    if limit_s >= defaults.ROUND_LIMIT:
+        features.add("long-run")
     return features
 
 

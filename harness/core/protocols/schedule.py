@@ -11,6 +11,7 @@ from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 
 SERVED, RECOVERED = "served", "recovered"  # the facts that may end a line's `after` or `linger` early
+SNAPSHOT_TAKEN = "snapshot-taken"  # a condition: some node has logged that
 EPISODE_EVENT = "episode"  # an episode begins: {"name", "says", "T"}; in a single round also "number", "total" and the estimate "left_s"
 EPISODES_EVENT = "episodes"  # after the last one; it has these fields, of which the last two are optional:
 EPISODE_FACTS = ("played", "unplayed", "left_out", "needed_s", "suspicion", "measured_failover_s")
@@ -57,6 +58,7 @@ class ScheduleCluster(NamedTuple):
     is_copy     it is a disposable copy of a Compose project; random faults then begin with a blackout
     has_controllers  some of the target's nodes hold no data
     hooks       those of "membership" and "maintenance" that the target declares
+    transfers_snapshots  its logs show snapshots, and a node that lags catches up from one
     """
 
     nodes: Sequence[str] = ()
@@ -70,6 +72,7 @@ class ScheduleCluster(NamedTuple):
     is_copy: bool = False
     hooks: frozenset[str] = frozenset()
     has_controllers: bool = False
+    transfers_snapshots: bool = False
 
 
 class EpisodeStage(NamedTuple):
