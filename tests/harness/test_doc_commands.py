@@ -35,9 +35,10 @@ from testkit.harness.ssh_hosts import Hosts
 from testkit.programs import needs_programs
 from tests.harness.wheel import TOP, build_wheel, make_offline_env
 
+README = TOP / "README.md"
 TUTORIAL = DOCS / "getting-started.md"
 SECTIONS = ("guides", "extending", "systems", "concepts")
-PAGES = [TOP / "README.md", DOCS / "index.md", TUTORIAL, *(page for part in SECTIONS for page in sorted((DOCS / part).glob("*.md")))]
+PAGES = [README, DOCS / "index.md", TUTORIAL, *(page for part in SECTIONS for page in sorted((DOCS / part).glob("*.md")))]
 # Commands that install packages or would run this test again: the file that covers each, and the text that shows it.
 RUN_ELSEWHERE = {
     "./dev demo": (".ci/run", "bench/prove_readme.py clone"),
@@ -94,7 +95,8 @@ def choose_marks(page):
     return marks
 
 
-RUN_PAGES = [pytest.param(page, marks=choose_marks(page), id=name_page(page)) for page in PAGES if list_commands(page)]
+# bench/prove_readme.py runs the README's commands, in every run of CI.
+RUN_PAGES = [pytest.param(page, marks=choose_marks(page), id=name_page(page)) for page in PAGES if page != README and list_commands(page)]
 
 
 def prepare_folder(page, tmp_path):
