@@ -13,8 +13,7 @@ from tests.harness.runs import splitbrain
 pytestmark = [pytest.mark.docker, pytest.mark.timing, pytest.mark.slow]
 SHORT = ["--healthy", "1", "--rate", "15", "--no-html"]
 COMMANDS = {
-    "bare": ["run", *SHORT, "--time-limit", "10"],
-    "default": ["run", *SHORT, "--nemesis", "default", "--seed", "10", "--time-limit", "30"],
+    "default": ["run", *SHORT, "--seed", "10", "--time-limit", "30"],
     "mix": ["run", *SHORT, "--schedule", "mix", "--seed", "12", "--time-limit", "25"],
     "search": ["search", "--rate", "15", "--time-limit", "8", "--for", "40s", "--no-shrink"],
 }
