@@ -1,4 +1,4 @@
-"""A risky run and its control on the local and the Docker cluster. CI always runs these, and those marked `smoke` for ssh and attaching."""
+"""A risky run and its control on the Docker cluster. CI always runs these; its demo does the same on the local cluster."""
 
 import json
 
@@ -7,19 +7,20 @@ import pytest
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from tests.harness.runs import SHORT_RUN_ARGS, splitbrain
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timing, pytest.mark.smoke]
-DOCKER = pytest.param(
-    "docker",
-    marks=[pytest.mark.docker, pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker")],
-)
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.docker,
+    pytest.mark.timing,
+    pytest.mark.smoke,
+    pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker"),
+]
 
 
-@pytest.mark.parametrize("cluster", ["local", DOCKER])
 @pytest.mark.parametrize(("options", "valid"), [(["-o", "mode=lww", "-o", "r=1", "-o", "w=1"], False), ([], True)], ids=["risky", "safe"])
-def test_a_partition_gives_the_right_verdict(cluster, options, valid, tmp_path):
+def test_a_partition_gives_the_right_verdict(options, valid, tmp_path):
     faults = ["--nemesis", "partition", "--interval", 2]
     done = splitbrain(
-        "run", "quorum_store", *options, "--cluster", cluster, *faults, *SHORT_RUN_ARGS, "--store", tmp_path, "--json", timeout=400
+        "run", "quorum_store", *options, "--cluster", "docker", *faults, *SHORT_RUN_ARGS, "--store", tmp_path, "--json", timeout=400
     )
     results = json.loads(done.stdout)
     assert results["valid"] is valid, results["reason"]

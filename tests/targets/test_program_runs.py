@@ -26,7 +26,7 @@ def shop(splitbrain_compose):
 
 @pytest.mark.parametrize(
     ("file", "needs", "workload"),
-    [pytest.param("redis.js", "node", "set", marks=pytest.mark.smoke), ("redis.go", "go", "set"), ("redis-java", "java", "counter")],
+    [("redis.js", "node", "set"), ("redis.go", "go", "set"), ("redis-java", "java", "counter")],
 )
 def test_each_example_tests_a_real_system(splitbrain_run, shop, tmp_path, file, needs, workload):
     require_program(needs)
