@@ -56,7 +56,12 @@ def ordinary_user():
         yield user
 
 
-@pytest.fixture(scope="session")
+def _choose_lab_scope(fixture_name, config):
+    """In CI's queue, stop the lab after its file, so that it does not slow down the tests that follow."""
+    return "session" if config.option.share is None else "module"
+
+
+@pytest.fixture(scope=_choose_lab_scope)
 def running_lab():
     from testkit.kubernetes.lab import find_obstacle, use_lab
 

@@ -20,6 +20,8 @@ from tests.ci.settled import SETTLED_KEY, SettledRecorder
 FAILURES_KEY = "splitbrain/failures"  # key in pytest's cache: the failures of the last run, for --retry
 PLAN_KEY = "splitbrain/share"  # key in pytest's cache: the selection of --share, passed from a worker to the controller
 UNMEASURED_S = 30.0  # assumed time of a case that is marked `slow` and has no stored time
+UNMEASURED_LONG_S = 120.0  # the same for one that is marked `long`
+OVERRUN = 2.0  # on a busy machine, a case may take this many times its stored time
 QUICK_S = 0.05  # assumed time of a quick case
 SLOW_MARKERS = ("slow", "long", "smoke", "kubernetes")
 OUT_OF_TIME = "out of time"
@@ -37,7 +39,6 @@ def pytest_addoption(parser):
     parser.addoption("--round", type=int, metavar="N", help="the number of this CI run, for the rotation (default: from the commit times)")
     parser.addoption("--changed", action="append", metavar="PATH", help="select for this changed file instead of the recent commits")
     parser.addoption("--shard", type=parse_shard, metavar="I/N", help="only the Ith of N shares of the selected tests, of about equal time")
-    parser.addoption("--kubernetes", action="store_true", help="CI's tests on the Kubernetes lab; long ones by rotation or for a change")
     parser.addoption("--retry", action="store_true", help="only the tests that failed in the last run, if all of them may be retried")
     parser.addoption("--resume", metavar="FILE", help="note each outcome in this file, and leave out the tests that it has as passed")
     parser.addoption("--no-skips", action="store_true", help="a test that skips because something is not installed fails")
@@ -87,12 +88,13 @@ def describe_cases(items, top):
         slow = function in listed or any(has_marker(item, marker) for marker in SLOW_MARKERS)
         if name in rows or function in rows:
             seconds = rows[name].seconds if name in rows else rows[function].seconds / sharing[function]
+        elif has_marker(item, "long"):
+            seconds = UNMEASURED_LONG_S
         else:
             seconds = UNMEASURED_S if slow else QUICK_S
         part = durations.find_part(name, rows) if slow else None
-        on_lab = has_marker(item, "kubernetes")
-        smoke = has_marker(item, "smoke") or (on_lab and not has_marker(item, "long"))
-        cases[name] = selection.Case(name, max(seconds, QUICK_S), is_cluster(item), smoke, part, on_lab)
+        short_on_lab = has_marker(item, "kubernetes") and not has_marker(item, "long")
+        cases[name] = selection.Case(name, max(seconds, QUICK_S), is_cluster(item), has_marker(item, "smoke"), part, short_on_lab)
     return cases
 
 
@@ -158,8 +160,8 @@ class Runner:
         option = self.config.option
         if option.retry:
             return self.earlier.keys()
-        if option.kubernetes or option.share is not None:
-            return {name for name in self._choose_share(list(self.cases.values())) if self.cases[name].on_lab == option.kubernetes}
+        if option.share is not None:
+            return self._choose_share(list(self.cases.values()))
         named = any(Path(str(each).partition("::")[0]).exists() for each in self._list_arguments())
         return {name for name, case in self.cases.items() if option.all or named or case.part is None}
 
@@ -187,7 +189,7 @@ class Runner:
         if getattr(self.config, "workerinput", {}).get("workerid", "gw0") == "gw0":
             plan = {
                 "part": round_number % durations.PARTS,
-                "chosen": {name: choice.why for name, choice in self.choices.items() if not self.cases[name].on_lab},
+                "chosen": {name: choice.why for name, choice in self.choices.items()},
                 "executing": executing if self.config.option.changed else {},
                 "left_out": [case.id for case in cases if case.part is not None and case.id not in self.choices],
                 "related": sorted(related),
@@ -220,8 +222,13 @@ class Runner:
     def pytest_runtest_setup(self, item):
         item.stash[STARTED] = time.time() - 0.05  # file times lag behind the clock
         case = item.stash[CASE]
-        if self._is_optional(case.id) and time.monotonic() + case.seconds > self.deadline:
+        if self._is_optional(case.id) and not self._has_time_for(case):
             pytest.skip(OUT_OF_TIME)
+
+    def _has_time_for(self, case):
+        """Return whether the case, and then a retry of what has failed in either lane, should end by the deadline."""
+        retry_s = sum(self.cases[name].seconds for name in read_failures(self.config) if name in self.cases)
+        return time.monotonic() + OVERRUN * (case.seconds + retry_s) <= self.deadline
 
     @pytest.hookimpl(wrapper=True)
     def pytest_make_collect_report(self):
@@ -303,6 +310,8 @@ class Summary:
             failure = retries.Failure(*getattr(report, "failure", [nodeid]))
             if nodeid not in self.failures or retries.refuse_retry(failure):
                 self.failures[nodeid] = failure
+            if self.config.option.share is not None:
+                self._store_failures()  # the workers leave time for the retry
         if report.skipped and OUT_OF_TIME in str(report.longrepr):
             self.late.append(nodeid)
         if not report.passed:

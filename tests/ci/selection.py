@@ -9,7 +9,6 @@ from __future__ import annotations
 import random
 import re
 import subprocess
-import zlib
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
@@ -21,7 +20,7 @@ from tests.ci.executed import get_folder
 TOP = Path(__file__).resolve().parents[2]
 PERIOD_S = 3 * 3600  # commits up to this much older than the newest one count as recent
 SMOKE, ROTATION, EXECUTES, RELATED = "smoke", "rotation", "execute a changed file", "related to a change"
-CHEAP, LATER_TURN, UNSETTLED = "cheap", "of the part's other turns", "quick, with the packages"
+CHEAP, LAB, LATER_TURN, UNSETTLED = "cheap", "on the lab", "of the part's other turns", "quick, with the packages"
 TURN_S = 240.0  # this much of a part, in each lane, comes early in the queue
 CHEAP_S, CHEAP_ROUNDS = 3.0, 3  # a slow test that is shorter than this is also queued once in so many rounds
 SUBJECTS = (  # paths whose group is the name by which tests refer to them
@@ -39,7 +38,7 @@ class Case(NamedTuple):
     cluster: bool = False
     smoke: bool = False
     part: int | None = None
-    on_lab: bool = False  # Kubernetes tests have a step of their own, which runs only required ones
+    short_on_lab: bool = False  # marked `kubernetes`, but not `long`
 
     @property
     def file(self) -> str:
@@ -58,7 +57,8 @@ def choose_cases(
 ) -> dict[str, Choice]:
     """Return the chosen cases by id, in the order in which they run.
 
-    `executing` has the end-to-end tests of each changed source file, and `related` has test files.
+    `executing` has the end-to-end tests of each changed source file, and `related` has test files. Neither adds a required case, so no
+    number of changes can make CI longer.
     """
     by_id = {case.id: case for case in cases}
     folders: dict[str, set[str]] = defaultdict(set)
@@ -71,16 +71,15 @@ def choose_cases(
 
     cycle, part = divmod(round_number, PARTS)
     chosen = {case.id: Choice(SMOKE, True) for case in cases if case.smoke}
-    chosen |= {case.id: Choice(ROTATION, True) for case in cases if case.on_lab and case.part == part and not case.smoke}
-    chosen |= {name: Choice(EXECUTES, True) for name in _cover(folders, by_id, chosen)}
+    chosen |= {case.id: Choice(LAB, True) for case in _select_lab_cases(cases, round_number)}
 
     def enqueue(why: str, optional: Iterable[Case]) -> None:
         for case in optional:
-            if not case.on_lab:
-                chosen.setdefault(case.id, Choice(why, False))
+            chosen.setdefault(case.id, Choice(why, False))
 
-    slow = [case for case in cases if case.part is not None and not case.smoke and not case.on_lab]
-    enqueue(CHEAP, _shuffle_files([case for case in slow if _is_cheap_and_due(case, round_number)], round_number))
+    slow = [case for case in cases if case.part is not None and not case.smoke]
+    enqueue(CHEAP, _shuffle_files(_select_cheap_cases(slow, round_number), round_number))
+    enqueue(EXECUTES, [by_id[name] for name in _cover(folders, by_id, chosen)])
     in_part = [case for case in slow if case.part == part]
     for cluster in (True, False):
         turns = divide_into_turns([case for case in in_part if case.cluster is cluster])
@@ -108,9 +107,18 @@ def divide_into_turns(cases: Sequence[Case]) -> list[list[Case]]:
     return turns
 
 
-def _is_cheap_and_due(case: Case, round_number: int) -> bool:
-    """Return whether this is the round of a cheap case. Those of one file have the same round, since they share fixtures."""
-    return case.seconds < CHEAP_S and zlib.crc32(case.file.encode()) % CHEAP_ROUNDS == round_number % CHEAP_ROUNDS
+def _select_lab_cases(cases: Sequence[Case], round_number: int) -> list[Case]:
+    """Return the short Kubernetes cases of one file. The files take turns."""
+    short = [case for case in cases if case.short_on_lab]
+    files = sorted({case.file for case in short})
+    return [case for case in short if case.file == files[round_number % len(files)]]
+
+
+def _select_cheap_cases(slow: Sequence[Case], round_number: int) -> list[Case]:
+    """Return this round's share of the cheap cases. Those on the lab are not cheap, since it must start first."""
+    cheap = [case for case in slow if case.seconds < CHEAP_S and not case.short_on_lab]
+    due = select_shard(cheap, round_number % CHEAP_ROUNDS + 1, CHEAP_ROUNDS)
+    return [case for case in cheap if case.id in due]
 
 
 def _shuffle_files(cases: Sequence[Case], round_number: int) -> list[Case]:

@@ -114,9 +114,9 @@ def test_share_begins_a_test_of_its_part_only_if_it_fits(tmp_path):
     rows = {"smoke": 0, "long": 1, "slow": 2}
     (tmp_path / "tests/durations.tsv").write_text("".join(f"500\tother\t{n}\ttests/test_it.py::test_{name}\n" for name, n in rows.items()))
     commit_suite(tmp_path)
-    printed = run_pytest(tmp_path, "--share=499", f"--round={PARTS + 1}").stdout
+    printed = run_pytest(tmp_path, "--share=999", f"--round={PARTS + 1}").stdout
     assert "1 passed" in printed and "tests/test_it.py::test_long" in printed and "tests/test_it.py: 2 (related to a change)" in printed
-    assert list_passed(tmp_path, "--share=600", "--round=2") == ["smoke", "slow", "long"]
+    assert list_passed(tmp_path, "--share=1100", "--round=2") == ["smoke", "slow", "long"]
     assert list_passed(tmp_path) == ["quick"]
 
 
@@ -134,6 +134,7 @@ def test_share_repeats_the_quick_tests_that_could_use_a_package(tmp_path):
 
 
 @pytest.mark.smoke
+@pytest.mark.cluster  # its mount namespace would hold the disks of a run in the other lane
 def test_no_package_of_ci_is_found_on_the_bare_machine(capfd):
     if obstacle := bare_machine.find_obstacle():
         pytest.skip(obstacle)
@@ -146,22 +147,32 @@ def test_no_package_of_ci_is_found_on_the_bare_machine(capfd):
     assert list(map(find_program, names)) == before
 
 
-def test_share_runs_the_test_that_executes_a_changed_file(tmp_path):
+def test_share_runs_the_test_that_executes_a_changed_file_if_it_fits(tmp_path):
     write_suite(tmp_path, "@pytest.mark.slow\ndef test_a(): pass\n@pytest.mark.slow\ndef test_b(): pass\n")
     (tmp_path / "tests/durations.tsv").write_text("".join(f"9\tother\t1\ttests/test_it.py::test_{name}\n" for name in "ab"))
     (tmp_path / "tests/executed.tsv").write_text("harness/run/a.py\t3\ttests/test_it.py::test_a\n")
     (tmp_path / "harness/run").mkdir(parents=True)
     (tmp_path / "harness/run/a.py").touch()
     commit_suite(tmp_path)
-    assert list_passed(tmp_path, "--share=0.001", "--round=0", "--changed=harness/run/a.py") == ["a"]
+    change = ["--round=0", "--changed=harness/run/a.py"]
+    assert list_passed(tmp_path, "--share=600", *change) == ["a"]
+    assert list_passed(tmp_path, "--share=0.001", *change) == []
 
 
-def test_tests_on_the_lab_run_only_when_asked_for_and_long_ones_by_rotation(tmp_path):
+def test_share_leaves_time_for_a_retry(tmp_path):
+    write_suite(tmp_path, "@pytest.mark.smoke\ndef test_a(): assert not FIRST\n@pytest.mark.slow\ndef test_b(): pass\n")
+    (tmp_path / "tests/durations.tsv").write_text("".join(f"200\tother\t1\ttests/test_it.py::test_{name}\n" for name in "ab"))
+    commit_suite(tmp_path)
+    assert list_passed(tmp_path, "--share=600", "--round=1") == []
+    assert list_passed(tmp_path, "--share=600", "--round=1") == ["a", "b"]
+
+
+def test_share_always_runs_short_tests_on_the_lab_and_long_ones_if_they_fit(tmp_path):
     on_lab = "@pytest.mark.kubernetes\n"
     write_suite(tmp_path, f"{on_lab}def test_short(): pass\n{on_lab}@pytest.mark.long\ndef test_long(): pass\ndef test_quick(): pass\n")
     (tmp_path / "tests/durations.tsv").write_text("90\tcluster\t1\ttests/test_it.py::test_long\n")
     commit_suite(tmp_path)
-    passed = [list_passed(tmp_path, *words) for words in ([], ["--kubernetes", "--round=0"], ["--kubernetes", "--round=1"])]
+    passed = [list_passed(tmp_path, *words) for words in ([], ["--share=0.001", "--round=1"], ["--share=600", "--round=1"])]
     assert passed == [["quick"], ["short"], ["short", "long"]]
 
 

@@ -16,7 +16,8 @@ from tests.ci.durations import PARTS, Row, read_durations, store_durations, stri
 from tests.ci.plugin import resolve_changed
 from tests.ci.selection import PERIOD_S, SUBJECTS, TOP, Case, choose_cases, count_periods, find_related, read_history, select_shard
 
-REQUIRED_LIMIT_S = 15 * 60  # for the tests that run even if the time is up; the steps before them need the rest of 35 minutes
+REQUIRED_LIMIT_S = 6 * 60  # for the tests that run even if the time is up
+QUEUE_LIMIT_S = 10 * 60  # for those and the cheap ones; the steps before them need the rest of 35 minutes
 SOURCES = sorted(str(path.relative_to(TOP)) for package in tracing.PACKAGES for path in (TOP / package).rglob("*.py"))
 CASES = [Case(f"tests/test_{n // 10}.py::test_{n}", 10.0, cluster=True, smoke=n == 99, part=n % PARTS) for n in range(100)]
 
@@ -46,29 +47,26 @@ def test_each_cheap_test_is_queued_once_in_three_rounds():
 
 def test_cheap_tests_come_before_the_other_optional_ones():
     cases = [case._replace(seconds=2.0 if number % 2 else 30.0, smoke=False) for number, case in enumerate(CASES)]
-    reasons = [choice.why for choice in choose_cases(cases, 0, {}, ()).values()]
-    assert 0 < reasons.count(selection.CHEAP) == reasons.index(selection.ROTATION)
+    reasons = [choice.why for choice in choose_cases(cases, 0, {"a/x.py": [cases[2].id]}, ()).values()]
+    assert 0 < reasons.count(selection.CHEAP) == reasons.index(selection.EXECUTES) < reasons.index(selection.ROTATION)
 
 
 def test_each_changed_folder_gets_a_test_and_other_changes_come_after_the_turn():
     ids = [case.id for case in CASES]
     executing = {"a/x.py": ids[1:3], "a/y.py": [ids[3], "gone"], "b/z.py": [ids[4]]}
     chosen = choose_cases(CASES, 0, executing, {"tests/test_3.py"})
-    assert [name for name, choice in chosen.items() if choice.required] == [ids[99], ids[1], ids[4]]
+    assert [name for name, choice in chosen.items() if choice.required] == [ids[99]]
+    assert list(chosen)[:3] == [ids[99], ids[1], ids[4]]
     optional, turn = list(chosen)[3:], ids[::PARTS]
     assert set(optional[: len(turn)]) == set(turn)
     assert optional[len(turn) :] == [ids[3], ids[2], *ids[30:40]]
 
 
-def test_a_kubernetes_test_is_required_for_its_folder_and_never_optional():
-    cases = [
-        Case("a::lab", 500, True, part=1, on_lab=True),
-        Case("a::other_lab", 600, True, part=1, on_lab=True),
-        Case("a::b", 9, True, part=1),
-    ]
-    executing = {"pods/x.py": ["a::lab", "a::other_lab"]}
-    chosen = choose_cases(cases, 0, executing, {"a"})
-    assert {name: choice.required for name, choice in chosen.items()} == {"a::lab": True, "a::b": False}
+def test_the_files_with_kubernetes_tests_take_turns_whatever_has_changed():
+    cases = [Case(name, 50, True, part=1, short_on_lab=True) for name in ("a::finding", "a::control", "b::fault")]
+    rounds = [choose_cases(cases, number, {"pods/x.py": ["b::fault"]}, {"a", "b"}) for number in (4, 5)]
+    required = [[name for name, choice in chosen.items() if choice.required] for chosen in rounds]
+    assert required == [["a::finding", "a::control"], ["b::fault"]]
 
 
 def run_pytest(*arguments):
@@ -208,11 +206,15 @@ def test_the_stored_durations_are_those_of_existing_tests(real_cases):
 
 
 @pytest.mark.smoke
-def test_the_required_tests_fit_into_ci_even_if_every_folder_has_changed(real_cases):
+def test_the_required_and_the_cheap_tests_fit_into_ci_even_if_every_folder_has_changed(real_cases):
     table = executed.read_executed()
     executing = {source: executed.find_tests(source, table) for source in SOURCES}
-    for part in range(PARTS):
-        required = {name for name, choice in choose_cases(real_cases, part, executing, ()).items() if choice.required}
-        for lane in (True, False):
-            seconds = sum(case.seconds for case in real_cases if case.id in required and (case.on_lab or case.cluster is lane))
-            assert seconds < REQUIRED_LIMIT_S, f"part {part}: shorten the tests that are marked `smoke` or `kubernetes`"
+    for number in range(PARTS):
+        chosen = choose_cases(real_cases, number, executing, ())
+        for cluster in (True, False):
+            lane = [case for case in real_cases if case.id in chosen and case.cluster is cluster]
+            required_s = sum(case.seconds for case in lane if chosen[case.id].required)
+            cheap_s = sum(case.seconds for case in lane if chosen[case.id].why == selection.CHEAP)
+            print(f"round {number}, {cluster=}: {required_s:.0f} s required, {cheap_s:.0f} s cheap")
+            assert required_s < REQUIRED_LIMIT_S, "shorten the tests that are marked `smoke` or `kubernetes`"
+            assert required_s + cheap_s < QUEUE_LIMIT_S, "shorten the required tests, or lower CHEAP_S"
