@@ -30,9 +30,9 @@ from splitbrain.harness.core.urls import URL_CLUSTER
 from splitbrain.harness.run.crashes.needs import explain_unpromised, list_crash_effects
 from splitbrain.harness.run.default_load import accepts_loss, choose_loss_workload, imply_set_options, may_add_removes, settle_load_style
 from splitbrain.harness.run.operator_faults import find_reservations, list_hooks, restrict_mechanisms
+from splitbrain.harness.run.snapshot_watcher import check_snapshot_condition, transfers_snapshots
 from splitbrain.harness.run.status_sampler import list_invariants
 from splitbrain.harness.run.steps import read_steps
-from splitbrain.harness.run.snapshot_watcher import check_snapshot_condition, transfers_snapshots
 from splitbrain.harness.store.crashes import SweepSettings, read_crash
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import (
