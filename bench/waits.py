@@ -2,7 +2,7 @@
 
     ./dev bench waits [--before REV] [etcd] [patroni] [drill]
 
-Times are those of the whole command. Images are built beforehand. The runs are kept in store/waits.
+Times are those of the whole command. Images and kernels are built beforehand. The runs are kept in store/waits.
 
 etcd, patroni  Both play the episodes that the earlier default lists, in the same order, so that new and shorter ones do not count as a
                gain. They run side by side, since they mostly wait for the system's timers. Patroni runs on copies.
@@ -14,6 +14,7 @@ from __future__ import annotations
 import argparse
 import json
 import shutil
+import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator, Mapping
@@ -38,6 +39,23 @@ EPISODE_CASES = {
 DRILL = ["--via", "haproxy:5432", "--workload", "set", "--time-limit", "45", "--max-outage", "10s"]
 CASES = (*EPISODE_CASES, "drill")
 VERDICTS = {0: "VALID", 1: "INVALID", 2: "UNKNOWN"}
+# No command builds this image alone.
+BUILD_HELPER_IMAGE = """
+from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.images import ensure_images
+
+ensure_images(Engine(), None, False, print)
+"""
+
+
+def prepare_build(case: str, build: Build) -> None:
+    """Download and build what the first run of this version would otherwise spend its time on."""
+    python = [str(build.python), "-P"]
+    prepare = [*python, "-m", "splitbrain", "prepare"]
+    prepare_nodes = [*prepare, "etcd"] if case == "etcd" else [*python, "-c", BUILD_HELPER_IMAGE]
+    for command in (prepare_nodes, [*prepare, "--kernels"]):
+        if subprocess.run(command, cwd=TOP, stdout=sys.stderr).returncode:
+            sys.exit(f"{case}: commit {build.commit} could not be prepared")
 
 
 def measure_run(case: str, build: Build, arguments: list[str]) -> None:
@@ -81,9 +99,9 @@ def measure_episodes(case: str, builds: Mapping[str, Build]) -> None:
 
 
 def measure_case(case: str, builds: Mapping[str, Build]) -> None:
+    for build in builds.values():
+        prepare_build(case, build)
     if case == "etcd":
-        for build in builds.values():
-            build.run("prepare", "etcd", timeout_s=RUN_TIMEOUT_S)
         measure_episodes(case, builds)
         return
     project = Project(PATRONI)
