@@ -7,6 +7,9 @@ Evidence counts only from the last *change*: a step of any fault, or a new prima
 
 Neither holds while a deposed primary keeps its claim: it may be the one that acknowledges, and it has yet to roll back. So `served` needs
 the target's `primaries`, and `recovered` needs its `in_sync`. Without them, waits take their full time.
+
+A built-in target whose `ready` already shows that a node has caught up sets `is_current_when_ready` instead. Unlike `in_sync`, that does
+not replace the comparison of replicas before the final reads.
 """
 
 from __future__ import annotations
@@ -113,7 +116,7 @@ class ProgressWatcher:
         period = self._period
         if needs_writes and period.writes < RECOVERED_WRITES:
             return False
-        if type(target).in_sync is Target.in_sync or not self._may_have_recovered():
+        if not _can_show_catch_up(target) or not self._may_have_recovered():
             return False
 
         async def has_caught_up(node: str) -> bool:
@@ -146,3 +149,7 @@ class ProgressWatcher:
         if self.has_served() and self._active.returning - self._active.down:
             await self._primaries.poll()  # a node may have come back with its old claim
         return self.has_served()
+
+
+def _can_show_catch_up(target: Target) -> bool:
+    return type(target).in_sync is not Target.in_sync or getattr(target, "is_current_when_ready", False)

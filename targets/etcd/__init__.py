@@ -102,6 +102,7 @@ class Etcd(Database):
     levels: ClassVar[Mapping[str, Mapping[str, str]]] = {reads: {"reads": reads} for reads in ("serializable", "linearizable")}
     members: tuple[str, ...] = ()  # for a joining node: the members, including itself
     failover_s: ClassVar[float] = 1.5  # the election timeout is random, from 1 to 2 s; 1.0 s was measured after a kill
+    is_current_when_ready: ClassVar[bool] = True  # a member answers a linearizable read only once it has applied all commits
     promises: ClassVar[Sequence[Promise]] = PROMISES
 
     client_type = CoordinatingClient

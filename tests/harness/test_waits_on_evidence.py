@@ -97,6 +97,14 @@ def test_a_line_waits_until_the_nodes_have_recovered(tmp_path, members, seconds)
     assert seconds - 0.1 <= (then.start - first.end) / 1e9 <= seconds + 1.2
 
 
+def test_readiness_can_show_recovery_without_replacing_the_final_wait(tmp_path):
+    second = '[[line]]\nwhen = "cut ends"\nafter = "0.6T or recovered"\nfault = "partition"\ntarget = "n3"\n'
+    members = {"in_sync": Target.in_sync, "is_current_when_ready": True, "ready_s": 3.0}
+    (first, then), events = run(tmp_path, CUT + "for = 1\n" + second, 9, **members)
+    assert 2.9 <= (then.start - first.end) / 1e9 <= 4.2
+    assert all(event["how"] != "in_sync" for event in events if event["event"] == "final-reads")
+
+
 @pytest.mark.parametrize(("exited", "back_s", "waited_s"), [(["n1", "n2"], 99, 5), (["n1"], 99, 40), (["n1", "n2"], 3, 40)])
 def test_recovery_is_given_up_once_most_nodes_have_exited_for_good(monkeypatch, exited, back_s, waited_s):
     monkeypatch.setenv("SPLITBRAIN_SLOWDOWN", "1")
