@@ -144,6 +144,14 @@ def test_a_fault_lingers_but_not_beyond_its_duration(tmp_path, linger, lasts_s):
     assert (faults[1][0] - faults[0][0], faults[1][1]) == (pytest.approx(lasts_s, abs=0.02), "heal")
 
 
+@pytest.mark.parametrize("episode", ["chase-primaries", "stale-candidate"])
+def test_a_slow_failover_does_not_prolong_the_wait_for_slow_links(tmp_path, episode):
+    made = driver(tmp_path, f'[[episode]]\nschedule = "{episode}"\n', failover_s=20.0, time_limit_s=10.0)
+    faults, _, _ = play(tmp_path, made, ModelSystem(20.0))
+    (slowed_s, _, _), (cut_s, _, _) = faults[:2]
+    assert cut_s - slowed_s == pytest.approx(2.0, abs=0.05)
+
+
 def test_the_next_episode_waits_for_absent_nodes_but_not_for_ever(tmp_path):
     made = driver(tmp_path, ISOLATE, failover_s=1.0, time_limit_s=6.0)
     faults, _, _ = play(tmp_path, made, ModelSystem(0.7), has_absent_nodes=lambda: True)
