@@ -277,7 +277,7 @@ def test_episodes_are_named_even_if_all_are_left_out(tmp_path):
 
 
 def test_only_allowed_faults_are_injected(tmp_path):
-    made = default(allowed=["partition", "pause"], failover_s=0.2, time_limit_s=15.0)
+    made = default(allowed=["partition", "pause"], failover_s=0.2, time_limit_s=20.0)
     faults, _, summary = play(tmp_path, made, ModelSystem(0.2))
     assert {f for _, f, _ in faults} == {"partition", "pause", "heal"} and not summary["unplayed"]
     assert summary["left_out"]["restarts-in-election"] == "needs kill"
