@@ -140,7 +140,8 @@ class Setup(NamedTuple):
             known["unpromised"] |= {**unsuitable, **self.unpromised}
         if not plan.attach:  # a search chooses its episodes before any node exists
             known.setdefault("has_controllers", expects_controllers(self.target, nodes))
-        known["transfers_snapshots"] = transfers_snapshots(self.target)
+        if not plan.attach or plan.compose_files:  # a system that somebody needs must not lack a node until its next snapshot
+            known["transfers_snapshots"] = transfers_snapshots(self.target)
         known.setdefault("hazards", self.hazards)
         return find("schedules", "driver")(request, ScheduleCluster(nodes, is_copy=bool(plan.compose_files), **known))
 

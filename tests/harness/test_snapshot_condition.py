@@ -67,3 +67,18 @@ def test_the_condition_is_refused_if_no_log_line_could_meet_it():
     set_up(Plan(target="etcd", schedule=EPISODE))
     with pytest.raises(UsageError, match="snapshot_logs"):
         set_up(Plan(target="quorum_store", schedule=EPISODE))
+
+
+@pytest.mark.parametrize(("files", "is_played"), [([], False), (["compose.yaml"], True)], ids=["running", "copy"])
+def test_the_default_keeps_no_node_of_a_running_system_away_until_a_snapshot(files, is_played):
+    setup = set_up(Plan(target="etcd", nemesis=["default"], round_limit=300))
+    setup.plan.compose, setup.plan.compose_files = "shop", files
+    driver = setup.schedule(["n1", "n2", "n3"], hazards=Hazards(), elections=True)
+    assert (EPISODE in driver.episodes) is is_played
+
+
+def test_a_quiet_node_does_not_hide_the_snapshot_of_another(tmp_path):
+    watcher = SnapshotWatcher(tmp_path, ["saved snapshot"])
+    append(tmp_path, "n1", b"saved snapshot\n")
+    append(tmp_path, "n2", b"started\n")
+    assert watcher.poll()

@@ -58,7 +58,7 @@ class ScheduleCluster(NamedTuple):
     is_copy     it is a disposable copy of a Compose project; random faults then begin with a blackout
     has_controllers  some of the target's nodes hold no data
     hooks       those of "membership" and "maintenance" that the target declares
-    transfers_snapshots  its logs show snapshots, and a node that lags catches up from one
+    transfers_snapshots  it is disposable, its logs show snapshots, and a node that lags catches up from one
     """
 
     nodes: Sequence[str] = ()
