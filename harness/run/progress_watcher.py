@@ -8,7 +8,7 @@ Evidence counts only from the last *change*: a step of any fault, or a new prima
 Neither holds while a deposed primary keeps its claim: it may be the one that acknowledges, and it has yet to roll back. So `served` needs
 the target's `primaries`, and `recovered` needs its `in_sync`. Without them, waits take their full time.
 
-A built-in target whose `ready` already shows that a node has caught up sets `is_current_when_ready` instead. Unlike `in_sync`, that does
+A target whose `ready` already shows that a node has caught up sets `is_current_when_ready` instead. Unlike `in_sync`, that does
 not replace the comparison of replicas before the final reads.
 """
 
@@ -152,4 +152,4 @@ class ProgressWatcher:
 
 
 def _can_show_catch_up(target: Target) -> bool:
-    return type(target).in_sync is not Target.in_sync or getattr(target, "is_current_when_ready", False)
+    return type(target).in_sync is not Target.in_sync or target.is_current_when_ready

@@ -206,6 +206,7 @@ class Target:
     majority_outage_s  the longest outage that it promises while a majority of its nodes is unaffected; None if it promises none
     identical_replicas  True if it promises that its replicas end up identical, so that a lasting difference is an anomaly
     passive_reads  True if a read repairs and changes nothing, so that the samples after a fault may read any key, or a whole set
+    is_current_when_ready  True if `ready` succeeds only on a node that has caught up, so that waits can end early without `in_sync`
     min_nodes   the smallest allowed number of nodes
     spread      a description of the nodes' roles, if they have any
     versions    the values of the option `version` for upgrades, oldest first; () if there is only one
@@ -236,6 +237,7 @@ class Target:
     majority_outage_s: float | None = None
     identical_replicas: bool = False
     passive_reads: bool = False
+    is_current_when_ready: ClassVar[bool] = False
     min_nodes: ClassVar[int] = 1
     spread: ClassVar[str] = ""
     versions: ClassVar[Sequence[str]] = ()
