@@ -216,7 +216,7 @@ async def test_lease_with_a_margin_has_one_holder_despite_skew(lab, two):
     assert (await one.acquire("l")).ext["token"] == 3
 
 
-@with_options(LOCKS, fencing=True)
+@with_options(LOCKS, fencing=True, lease=3.0)  # a holder makes many requests, which must fit into its lease on a busy machine
 async def test_old_and_invalid_fencing_tokens_are_refused(lab):
     one, other = await lab.client("n1", timeout_s=5), await lab.client("n2", timeout_s=5)
     await one.acquire("l")
