@@ -20,6 +20,7 @@ from .vdso import VdsoMemory, plan_patch, vdso_address
 
 SYS_CLOCK_GETTIME = {"x86_64": 228, "aarch64": 113}.get(os.uname().machine, 228)  # system call number
 READING_FORMAT = struct.Struct("<qqq")
+READINGS_PER_IMAGE = 3
 
 
 class ClockReading(NamedTuple):
@@ -33,7 +34,7 @@ class ClockReading(NamedTuple):
 def read_clocks(images: dict[int, bytes]) -> dict[int, ClockReading]:
     """Run each vDSO image (pid -> the bytes of its vDSO) and return the readings by pid, omitting images that could not be run.
 
-    This costs one fork, plus 0.1 ms for each image.
+    This costs one fork, plus 0.1 ms for each reading.
     """
     entry_offset = plan_patch().clock_gettime
     (request_read, request_write), (reply_read, reply_write) = os.pipe(), os.pipe()
@@ -45,7 +46,7 @@ def read_clocks(images: dict[int, bytes]) -> dict[int, ClockReading]:
             os.close(reply_read)
             # Take one reading for each byte that the parent sends, until it closes the pipe.
             while os.read(request_read, 1):
-                os.write(reply_write, READING_FORMAT.pack(*_take_reading(entry_offset)))
+                os.write(reply_write, READING_FORMAT.pack(*_take_best_reading(entry_offset)))
             exit_code = 0
         finally:
             os._exit(exit_code)
@@ -64,6 +65,12 @@ def read_clocks(images: dict[int, bytes]) -> dict[int, ClockReading]:
         os.close(reply_read)
         os.waitpid(child, 0)
     return readings
+
+
+def _take_best_reading(entry_offset: int) -> ClockReading:
+    """Return the quickest of a few readings. One during which the process was preempted is wrong by milliseconds."""
+    readings = [_take_reading(entry_offset) for _ in range(READINGS_PER_IMAGE)]
+    return min(readings, key=lambda reading: abs(reading.after - reading.before))
 
 
 def _take_reading(entry_offset: int) -> ClockReading:
