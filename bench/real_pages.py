@@ -11,7 +11,7 @@ from evidence_blocks import Row, format_commits, format_names, format_range, for
 from real_cases import BUGS, CASES, CONTROLS, HUNT, VERSIONS
 from untuned import ERROR, FOUND, OTHER, UNKNOWN, VALID
 
-BUG, FALSE_ALARM = "bug", "false alarm"
+BUG, FALSE_ALARM, DOCUMENTED, UNEXPLAINED = "bug", "false alarm", "documented", "unexplained"
 INVALID = (FOUND, OTHER)
 VERDICTS = {FOUND: "INVALID", OTHER: "INVALID", VALID: "VALID", UNKNOWN: "UNKNOWN", ERROR: "no verdict"}
 NO_ROWS = "No runs are stored."
@@ -95,9 +95,9 @@ def _summarize_controls(rows: Sequence[Row]) -> str:
     undecided = sum(row["outcome"] in (UNKNOWN, ERROR) for row in rows)
     text = f"Of {len(rows)} runs on fixed versions and other controls, {len(invalid)} were INVALID and {undecided} undecided."
     if invalid:
-        false = sum(FALSE_ALARM in row["findings"].values() for row in invalid)
-        unexplained = sum(not row["findings"] for row in invalid)
-        text += f" False alarms: {false}; not investigated: {unexplained}."
+        false = sum(not {FALSE_ALARM, DOCUMENTED}.isdisjoint(row["findings"].values()) for row in invalid)
+        unexplained = sum(set(row["findings"].values()) <= {UNEXPLAINED} for row in invalid)
+        text += f" False alarms: {false}; unexplained: {unexplained}."
     return text
 
 
@@ -135,7 +135,7 @@ def describe_real_bugs() -> str:
     hits = _select_hits(rows)
     missed = VERSIONS.keys() - {row["name"] for row in hits}
     sentences = [
-        f"On {len(VERSIONS)} versions of real systems with a known bug, the default faults found {len(_name_bugs(rows))} distinct bugs "
+        f"On {len(VERSIONS)} versions of real systems with a known bug, default runs found {len(_name_bugs(rows))} distinct bugs "
         f"(model-labelled), in {len(hits)} of {len(rows)} runs.",
         f"They found none in {len(missed)} of the versions.",
     ]
