@@ -13,6 +13,7 @@ import contextlib
 import importlib
 import json
 import re
+import secrets
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
@@ -44,6 +45,7 @@ NO_RESPONDERS_MESSAGE, CLOSED_MESSAGE = (
 )
 PERMISSION_DENIED_PATTERN = re.compile(r'publish to "(.+)"', re.IGNORECASE)
 NS_PER_S, PULL_MARGIN_S, CLOSE_TIMEOUT_S = 1_000_000_000, 0.3, 1.0
+MESSAGE_ID_BYTES = 12
 MORE_REPLIES_S = 0.25
 
 
@@ -213,8 +215,14 @@ class NatsConnection:
 
     async def publish(self, subject: str, value: Any, last: int | None = None) -> int:
         """Store a value as JSON, and return its sequence number. If `last` is given, the subject's last message must have that number."""
-        headers = None if last is None else {"Nats-Expected-Last-Subject-Sequence": str(last)}
-        return int(_decode_response(await self.ask(subject, json.dumps(value).encode(), headers))["seq"])
+        # A server may route one message to both an isolated leader and its successor. Without an id, NATS may store both copies.
+        headers = {"Nats-Msg-Id": secrets.token_urlsafe(MESSAGE_ID_BYTES)}
+        if last is not None:
+            headers["Nats-Expected-Last-Subject-Sequence"] = str(last)
+        response = _decode_response(await self.ask(subject, json.dumps(value).encode(), headers))
+        if response.get("duplicate"):  # some versions answer so before the first copy is committed
+            raise Indefinite("the server had already received this message")
+        return int(response["seq"])
 
     async def subscribe(self, subject: str, on_message: Callable[[Any], Awaitable[None]]) -> Any:
         """Pass every message on a subject to the callback, and return the subscription."""

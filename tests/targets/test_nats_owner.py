@@ -7,9 +7,10 @@ import json
 import nats
 import pytest
 
-from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.errors import Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.targets.nats import preflight
+from splitbrain.targets.nats.connection import NatsConnection
 from testkit.owner import beside_owner
 from testkit.servers import find_free_port, make_folder, serve, write_file
 from testkit.url_servers import NATS, wait_until
@@ -129,3 +130,28 @@ async def test_the_accounts_limits_are_reported(server):
 def test_an_account_without_the_runs_tier_is_refused():
     found = preflight._add_limits(Survey(), {"tiers": {"R3": {}}}, 1)
     assert "only streams of the tiers R3" in found.unsafe and found.way_out == "add -o replicas=3"
+
+
+class DoublingConnection(NatsConnection):
+    """Delivers each request twice, as a route does that leads to two leaders. `heard` is the index of the reply that arrives."""
+
+    heard = 0
+
+    async def ask(self, *request):
+        replies = [await super().ask(*request), await super().ask(*request)]
+        return replies[self.heard]
+
+
+async def test_a_message_that_is_delivered_twice_is_stored_once():
+    with run_server() as address:
+        host, port = address.split(":")
+        connection = await DoublingConnection((host, int(port)), {}, 30).open()
+        try:
+            await connection.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
+            assert [await connection.publish("s", "same"), await connection.publish("s", "same")] == [1, 2]
+            connection.heard = 1
+            with pytest.raises(Indefinite):
+                await connection.publish("s", "other")
+            assert (await connection.api("STREAM.INFO.S"))["state"]["messages"] == 3
+        finally:
+            await connection.close()
