@@ -15,7 +15,7 @@ Proof         the ioctl's result; a write after it fails with EIO; the journal h
               which file system allows that. Exercised: the node had been running, and stayed down.
 Undone by     heal and the run's end start the node. Lost data stays lost.
 Cannot reach  what Linux wrote back by itself (after some 30 s) or was written with O_DIRECT; caches of a real disk's controller; partly
-              written sectors; directory operations out of order; an answer that only overtakes its fsync, since a running fsync completes.
+              written sectors; directory operations out of order; a write acknowledged during its fsync (a running fsync completes).
 """
 
 from __future__ import annotations
