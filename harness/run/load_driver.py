@@ -457,6 +457,8 @@ class LoadDriver:
         await self.final.await_replicas(self.healer.unrecovered, self.running if self.application else None)
         self._enter_phase("final")
         await self.final.read(interpreter)
+        if not self.stop.is_set():
+            await self.rejoins.probe_last_time()
 
     async def _settle_disks(self, after_s: float) -> None:
         """Sync the disks, so that the first power cut does not lose what the set-up wrote."""

@@ -23,6 +23,7 @@ from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, EventSink
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.run.active_faults import ActiveFault, ActiveFaults
 from splitbrain.harness.run.attached_load import SERVER_FULL
+from splitbrain.harness.run.primary_claims import MAX_MISSED_POLLS
 from splitbrain.harness.run.primary_watcher import PrimaryWatcher
 
 PROBE_EVERY_S = 0.25
@@ -83,6 +84,14 @@ class RejoinWatcher:
             self._awaited[node] = [fault.invoked]
             await self._watch(node)
 
+    async def probe_last_time(self) -> None:
+        """Probe the nodes that are still awaited. A run ends once its replicas are in sync, which may be just after their last probe."""
+        # A deposed primary may just have stepped down. Unless the target reports denials, its claim ends only after several polls.
+        for _ in range(MAX_MISSED_POLLS):
+            if any(self._primaries.claims.is_deposed(node) for node in self._awaited):
+                await self._primaries.poll()
+        await asyncio.gather(*(self._record_if_rejoined(node) for node in self._awaited))
+
     def close(self) -> None:
         """Stop polling."""
         self._last_lifted = None
@@ -91,12 +100,17 @@ class RejoinWatcher:
 
     async def _watch(self, node: str) -> None:
         begun = time.monotonic()
-        while not await self._has_rejoined(node):
+        while not await self._record_if_rejoined(node):
             pause_s = max(PROBE_EVERY_S, PAUSE_SHARE * (time.monotonic() - begun))
             await asyncio.sleep(min(pause_s, MAX_PAUSE_S))
+
+    async def _record_if_rejoined(self, node: str) -> bool:
+        if not await self._has_rejoined(node):
+            return False
         self._active.returning.discard(node)
         for index in self._awaited.pop(node, ()):
             self._events.emit("rejoined", {"node": node, "of": index})
+        return True
 
     async def _has_rejoined(self, node: str) -> bool:
         if self._is_out(node):
