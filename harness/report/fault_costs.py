@@ -23,6 +23,7 @@ MIN_ADDED_FAILURES = 0.01
 OVER_LIMIT = " (!)"
 OPTIONAL_COLUMNS = ("rejoined", "new primary", "reads down")  # the short table leaves them out in this order, if it is too wide
 MAX_STEPS = 12
+ROUNDING_S = 0.1  # outages are printed with one decimal
 MAX_UNSTATED_PRECISION_S = 1.0  # the terminal's table states only a worse one
 
 
@@ -74,7 +75,7 @@ def _add_majority(text: str, row: FaultCost, outage: Outage, rows: Sequence[Faul
         return [text]
     if worst is not row:
         return [text, f"with a healthy majority: {worst.majority_down_s:.1f} s when {worst.occasion}"]
-    if outage.down_s - worst.majority_down_s <= max(0.1, outage.precision_s):
+    if outage.down_s - worst.majority_down_s <= ROUNDING_S:
         return [f"{text}, with a healthy majority"]
     return [f"{text}; {worst.majority_down_s:.1f} s with a healthy majority"]
 

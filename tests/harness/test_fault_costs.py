@@ -9,7 +9,7 @@ import pytest
 
 import splitbrain as sb
 from splitbrain.harness.core.verdict import Anomaly
-from splitbrain.harness.report.fault_costs import MAX_TABLE_CHARS, format_cost_table
+from splitbrain.harness.report.fault_costs import MAX_TABLE_CHARS, describe_longest_outage, format_cost_table
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.page.costs import build_cost_table
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun, isolate
@@ -201,3 +201,10 @@ def test_a_row_says_if_it_covers_only_part_of_an_episode(tmp_path, beginnings, n
             run.inject(kind, start, start + 2, nodes=["n2"], episode="long")
     results = sb.check(run.add_load(lambda *_: None).store(tmp_path / "run")).results
     assert [row.fault for row in results.availability if row.ops] == [name, name]
+
+
+def test_an_imprecise_outage_does_not_count_wholly_as_one_with_a_healthy_majority(tmp_path):
+    results = sb.check(store(tmp_path, (5, 11, REFUSE))).results
+    row = results.availability[0]
+    row.majority_down_s, row.writes.precision_s = 1.7, 4.5
+    assert "1.7 s" in describe_longest_outage(results)[0]
