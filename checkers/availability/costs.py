@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 import numpy as np
 
-from splitbrain.checkers.availability.groups import Group, get_end, get_onset
+from splitbrain.checkers.availability.groups import Group, get_end, get_onset, group_overlapping
 from splitbrain.checkers.availability.majority import find_victims
 from splitbrain.checkers.availability.outages import MAX_PAUSE_NS, Measured, Service
 from splitbrain.checkers.availability.probes import Probes
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import NEVER, SECOND, Span, join_spans, measure_within, to_seconds
 from splitbrain.harness.check.episodes import get_episode
-from splitbrain.harness.check.intervals import describe_fault_clause, name_fault
+from splitbrain.harness.check.intervals import FaultInterval, describe_fault_clause, name_fault
 from splitbrain.harness.core.fault_costs import NO_FAULT, NO_FAULT_OCCASION, FaultCost, Outage
 from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT
 from splitbrain.harness.core.util.formatting import format_count
@@ -91,15 +91,27 @@ def _add_names(cost: FaultCost, run: Run, group: Group) -> None:
         onset = get_onset(max(group.outages, key=lambda outage: outage.length)) if group.outages else 0
         named = [fault for fault in group.faults if fault.start <= onset][-1:] or group.faults[:1]
     cost.fault = _join_phrases([name_fault(fault, run.node_count) for fault in named], " + ")
-    clauses = [describe_fault_clause(fault, run.node_count, run.list_primaries(fault.start)) for fault in named]
-    cost.occasion = _join_phrases(clauses, " and ")
+    cost.occasion = _describe_occasion(run, group.faults)
     if unnamed := len(group.faults) - len(named):
         cost.fault += f" + {unnamed} more"
-        cost.occasion = f"{format_count(len(group.faults), 'fault')} overlapped"
         cost.steps = [name_fault(fault, run.node_count) for fault in group.faults]
     _name_after_episode(cost, run, group)
     hit = (find_victims(fault, run.context.servers).intersection(run.list_primaries(fault.start)) for fault in group.faults)
     cost.primaries = sorted(set[str]().union(*hit))
+
+
+def _describe_occasion(run: Run, faults: Sequence[FaultInterval]) -> str:
+    """Return a clause that can follow "when". Faults that share only an outage did not overlap."""
+    period_count = sum(bool(group.faults) for group in group_overlapping(faults))
+    if len(faults) > MAX_NAMED_FAULTS:
+        subject = format_count(len(faults), "fault")
+        if period_count == 1:
+            return f"{subject} overlapped"
+        return f"{subject} came in a row" if period_count == len(faults) else f"{subject} overlapped or came in a row"
+    clauses = [describe_fault_clause(fault, run.node_count, run.list_primaries(fault.start)) for fault in faults]
+    if len({name_fault(fault, run.node_count) for fault in faults}) == 1:  # only the roles can differ: keep those before the first fault
+        clauses = clauses[:1] * len(faults)
+    return _join_phrases(clauses, " and " if period_count == 1 else " and then ")
 
 
 def _name_after_episode(cost: FaultCost, run: Run, group: Group) -> None:

@@ -416,3 +416,22 @@ def test_short_faults_inside_a_long_one_share_its_cost():
 def test_the_time_for_recovery_begins_when_the_longest_fault_ends():
     run = kill_n1(T=6).inject("pause", 6, 7, nodes=["n2"])
     assert check(run.add_load(down(5, 99)))[0].valid == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("starts", "words"),
+    [((5, 6), []), ((5, 8), ["then"]), ((5, 6, 7), ["overlapped"]), ((5, 8, 11), ["row"]), ((5, 6, 11), ["overlapped", "row"])],
+)
+def test_faults_that_share_only_an_outage_are_not_called_simultaneous(starts, words):
+    run = SimulatedRun()
+    for start, node in zip(starts, NODES, strict=False):
+        run.inject("kill", start, start + 2, nodes=[node])
+    _, (row,) = check(run.add_load(down(5, 14)))
+    assert [word for word in ("then", "overlapped", "row") if word in row.occasion] == words
+
+
+def test_a_node_that_lost_its_role_between_two_like_faults_is_named_once():
+    run = SimulatedRun().inject("partition", 5, 8, **isolate("n1")).inject("partition", 9, 11, **isolate("n1"))
+    run.emit(0, "primary-changed", primaries=["n1"]).emit(7, "primary-changed", before=["n1"], primaries=["n2"])
+    _, (row,) = check(run.add_load(down(5, 12)))
+    assert row.occasion.count("n1") == 1 and "twice" in row.occasion
