@@ -82,11 +82,19 @@ def _describe_invalid(results: Results) -> Iterator[Part]:
     if not violations.names_cause:
         row = find_losing_fault(results)
         is_fault_named = row is not None and len(row.ops) == 1  # the table does not say which of several faults is the likeliest cause
-        yield from describe_brief_cause(results, example, is_fault_named)
+        shown = None if _is_replaced_by_missing_item(results, example) else example
+        yield from describe_brief_cause(results, shown, is_fault_named)
     types = violations.other_types
     others = describe_types(results, types, most=1 if len(types) == 1 else 0)
     yield OTHERS_LABEL, [*violations.sentences[1:], *others]
     yield from summary.advise_on_violations(results, violations, example)
+
+
+def _is_replaced_by_missing_item(results: Results, anomaly: Anomaly | None) -> bool:
+    """Return whether the example is a missing write, since the anomaly shows something other than the headline."""
+    if anomaly is not None and illustrates_headline(results, anomaly):
+        return False
+    return bool(get_missing_item(results))
 
 
 def _illustrate(results: Results, violations: Violations, anomaly: Anomaly | None) -> Iterator[Part]:
@@ -98,7 +106,7 @@ def _illustrate(results: Results, violations: Violations, anomaly: Anomaly | Non
         if find_losing_fault(results) is not None:  # that headline lacks the name by which results.json and `explain` know it
             lines[-1] += f" ({anomaly.type})"
         yield "example", lines
-    elif missing_item := get_missing_item(results):
-        yield "example", missing_item
+    elif _is_replaced_by_missing_item(results, anomaly):
+        yield "example", get_missing_item(results)
     elif anomaly is not None:
         yield "anomaly", f"{name_type(results, anomaly.type)}: {tell_anomaly(anomaly)}"

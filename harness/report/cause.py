@@ -72,7 +72,7 @@ def _describe_earliest(results: Results, example: Example, shown: Anomaly | None
     # If it came before the first fault and nothing happened then, the next sentence says all.
     if happened or not example.before:
         events = _describe_events(happened, moves=not happened.faults, most=most)
-        yield f"{_describe_onset(example, shown)}: {events}{_suggest_shrink(results, happened, example.type)}"
+        yield f"{_describe_onset(results, example, shown)}: {events}{_suggest_shrink(results, happened, example.type)}"
     if not happened.episodes:
         yield _describe_stale_reads(results) or _describe_other_cases(example, results)
     elif example.before:  # otherwise nothing follows from a common kind of fault: most episodes have a partition or a crash
@@ -96,7 +96,8 @@ def describe_brief_cause(results: Results, shown: Anomaly | None, is_fault_named
 def _describe_known(known: Known, shown: Anomaly | None) -> str:
     """Describe the matching known finding. If it was matched by other anomalies than the example, say by which."""
     is_other = shown is not None and known.finds and shown.type not in known.finds
-    matched = f" (identified by the {_join_with_and(known.finds)} that was also found)" if is_other else ""
+    verb = "was" if len(known.finds) == 1 else "were"
+    matched = f" (identified by the {_join_with_and(known.finds)} that {verb} also found)" if is_other else ""
     return f"known behavior with these settings{matched}: {known.about}"
 
 
@@ -217,7 +218,11 @@ def _describe_drops(loss: Loss) -> str:
     return "; ".join([text for _, text in sorted(parts)]) + (f"; and {format_count(more, 'more time')}" if more else "")
 
 
-def _describe_onset(example: Example, shown: Anomaly | None) -> str:
+def _count_violations(results: Results) -> int:
+    return sum(count for type_, count in results.counts.items() if type_ in results.broken)
+
+
+def _describe_onset(results: Results, example: Example, shown: Anomaly | None) -> str:
     """Say when the earliest violation arose, and which one that is unless it is the example shown."""
     last_good_s, first_bad_s = example.between_s
     digits = 1 if last_good_s is None or first_bad_s - last_good_s >= 0.1 else 3
@@ -228,7 +233,8 @@ def _describe_onset(example: Example, shown: Anomaly | None) -> str:
         return f"when the example went wrong ({when})"
     name = str(example.key)
     key = f" on key {name if len(name) <= MAX_KEY_CHARS else f'{name[:MAX_KEY_CHARS]}…'}" if example.key is not None else ""
-    return f"at the earliest violation ({example.kind or example.type}{key}, {when})"
+    scope = " kept as an example" if _count_violations(results) > example.of else ""  # the others may be earlier
+    return f"at the earliest violation{scope} ({example.kind or example.type}{key}, {when})"
 
 
 def _describe_events(happened: Happened, *, moves: bool = True, held: bool = True, most: int | None = None) -> str:
@@ -353,7 +359,7 @@ def _describe_other_cases(example: Example, results: Results) -> str:
     without_fault_count = example.during.get("", 0)
     if example.of < 2 or example.of == without_fault_count:
         return ""
-    total = sum(count for type_, count in results.counts.items() if type_ in results.broken)
+    total = _count_violations(results)
     cases = f"the {example.of} violations{'' if total == example.of else ' kept as examples'}"
     if example.before:
         return f"{example.before} of {cases} happened before the first fault, {WITHOUT_FAULTS}"

@@ -7,6 +7,7 @@ import pytest
 
 from splitbrain.harness.check.final_state import describe_complete_data, describe_losses
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Downtime, Example, Happened, Known, Loss, Shrank
+from splitbrain.harness.report.brief_history import build_brief_parts
 from splitbrain.harness.report.expectation import describe_failure
 from splitbrain.harness.report.summary import build_summary_parts
 from splitbrain.harness.report.text import format_run_verdict
@@ -122,6 +123,8 @@ def test_known_behavior_says_what_matched_and_what_its_command_runs(tmp_path):
     assert summarize(Anomaly("G2-item", "m"), known=known)["likely cause"].startswith("known behavior with these settings: it allows")
     parts = summarize(Anomaly("lost-update", "m"), known=known)
     assert parts["likely cause"].startswith("known behavior with these settings (identified by the G2-item that was also found): ")
+    known.finds.append("G-single-item")
+    assert "were also found" in summarize(Anomaly("lost-update", "m"), known=known)["likely cause"]
     assert parts["next step"] == "test again with isolation=serializable: that was VALID in Splitbrain's reference test"
     for in_full, labels in ((False, ["run again", "details"]), (True, ["run again", "full evidence"])):
         lines = format_run_verdict(tmp_path, Results(1, "x", False, seed=1), in_full).splitlines()
@@ -264,3 +267,14 @@ def test_durability_advice_names_only_settings_of_the_system(target, options, na
     parts = summarize(Anomaly("lost-write", "m"), example=example, tested={**TESTED, "target": target, "options": options})
     start = f", starting with the options that this run changed ({named})" if named else ""
     assert parts["next step"].endswith(f"(persistence, fsync before acknowledging){start}, and run again")
+
+
+@pytest.mark.parametrize("count", [1, 68])
+def test_the_cause_names_its_violation_if_the_example_is_another(count):
+    stale = Anomaly("nonlinearizable", "m", kind="stale-read", key="k212")
+    results = Results(1, "x", False, anomalies=[stale], counts={stale.type: count}, broken=[stale.type])
+    results.example = Example(stale.type, (7.7, 7.8), stale.kind, stale.key, Happened(faults=["kill of n2"]), of=1)
+    results.at_end = [AtEnd(of="keys", acknowledged=9, on_some_nodes=1, not_on={"n1": 1}, nodes=["n1", "n2"], example="k218 is missing")]
+    parts = dict(build_brief_parts(results))
+    assert "k218" in parts["example"] and "k212" in parts["likely cause"]
+    assert ("kept" in parts["likely cause"]) == (count > 1)
