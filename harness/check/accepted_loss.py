@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from splitbrain.harness.check.budget import Job, run_jobs
 from splitbrain.harness.check.case import AVAILABILITY, Case, CheckRequest
 from splitbrain.harness.check.fault_costs import FaultLoss, add_losses
+from splitbrain.harness.check.loss_windows import has_loss_limit
 from splitbrain.harness.check.protocol import CheckContext, Checker
 from splitbrain.harness.core.durations import parse_limit
 from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, FaultCost
@@ -45,7 +46,7 @@ class CountsLosses(Protocol):
 
 def accept_losses(case: Case, request: CheckRequest, checkers: Mapping[str, Checker], verdicts: dict[str, Verdict]) -> dict[str, Verdict]:
     """Return the verdicts after the limits on lost writes, if there are any. `checkers` are those that decide, the workload's first."""
-    if not checkers or not _has_limit(case):
+    if not checkers or not has_loss_limit(case.history, case.context):
         return verdicts
     name = next((name for name, checker in checkers.items() if isinstance(checker, CountsLosses)), next(iter(checkers)))
     checker, verdict = checkers[name], verdicts[name]
@@ -63,12 +64,6 @@ def accept_losses(case: Case, request: CheckRequest, checkers: Mapping[str, Chec
     facts = verdicts[AVAILABILITY].facts if AVAILABILITY in verdicts else {}
     rows = msgspec.convert(facts.get("costs", []), list[FaultCost])
     return verdicts | run_jobs([Job(name, partial(_judge, case, checker, verdict, rows), False)], *request.budget)
-
-
-def _has_limit(case: Case) -> bool:
-    if case.context.max_loss:
-        return True
-    return case.context.is_run and any(isinstance(op.value, dict) and "max_loss_s" in op.value for op in case.history.of_nemesis())
 
 
 def _report_uncounted(verdict: Verdict, why: str, hint: str) -> Verdict:

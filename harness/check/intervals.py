@@ -16,7 +16,7 @@ from splitbrain.harness.clusters.backends.client_names import involves_clients, 
 from splitbrain.harness.core.op import INFO, OK
 from splitbrain.harness.history.history import Call, History
 
-DISPLAY_NAMES = {"clients": "broken connection"}  # for faults whose name does not fit into a phrase
+DISPLAY_NAMES = {"clients": "broken connection", "power": "power cut"}  # for faults whose name does not fit into a phrase
 SILENCING_KINDS = frozenset({"kill", "stop", "pause", "power", "restart", "delete", "bit_flip", "chunks", "truncate"})  # nodes are down
 ISOLATING_SHAPES = ("split", "one", "halves", "majority", "minority", "minority-third", "primary", "alone")
 MAX_NAMED_LINKS = 2

@@ -64,6 +64,13 @@ def find_losses(gaps: Iterable[Gap], history: History, context: CheckContext, ke
     return group_into_losses(gaps, history)
 
 
+def has_loss_limit(history: History, context: CheckContext) -> bool:
+    """Return whether --max-loss or a line of the schedule accepts a loss."""
+    if context.max_loss:
+        return True
+    return context.is_run and any(isinstance(op.value, dict) and "max_loss_s" in op.value for op in history.of_nemesis())
+
+
 class _Dating:
     """The evidence of one run."""
 
@@ -74,6 +81,7 @@ class _Dating:
         self.injections = sorted(suspect.fault.start for suspect in self.suspects)
         self.elections = sorted(term.start for term in self.faults.terms)
         self.is_strict = context.expected in STRICT_MODELS
+        self.has_loss_limit = has_loss_limit(history, context)
         self.final_start = min((phase.start for phase in context.phases if phase.name == "final"), default=inf)
         self.samples: dict[int, list[WriteSample]] = {}  # by the acknowledgement of each write in them
         self._is_calm: dict[int, bool] = {}  # by the position of a read
@@ -192,16 +200,41 @@ class _Dating:
             at_end |= at_onset  # no other fault cut the series off
         just_before = _collect_ids(each for each in suspects if is_series and each.can_act(last - LAG_NS, last))
         while writes:
-            anchor = min(writes, key=lambda write: (self._count_injections(write.missed), -write.well))
+            anchor = self._choose_anchor(writes)
             candidates = self._select_candidates(suspects, anchor, nodes)
             candidates.sort(key=lambda each: [each.fault.invoked not in sign for sign in (at_end, at_onset, at_end | just_before)])
             until = candidates[0].until if candidates and candidates[0].until < inf else anchor.missed
             members = [write for write in writes if write is anchor or write.well <= anchor.well or write.shown <= until]
             may_need_no_fault = is_series and not self._needs_fault(members, candidates)
             candidates += [each for each in suspects if _may_have_erased(each, members) and each not in candidates]
-            yield _Group(anchor, members, tuple(each.fault.invoked for each in candidates), may_need_no_fault)
+            group = _Group(anchor, members, tuple(each.fault.invoked for each in candidates), may_need_no_fault)
+            if is_series and not self.has_loss_limit:  # a limit must hold even if the last crash lost them all
+                yield from self._divide_among_crashes(group, candidates)
+            else:
+                yield group
             taken = set(map(id, members))
             writes = [write for write in writes if id(write) not in taken]
+
+    def _choose_anchor(self, writes: Sequence[Dated]) -> Dated:
+        return min(writes, key=lambda write: (self._count_injections(write.missed), -write.well))
+
+    def _divide_among_crashes(self, group: _Group, candidates: Sequence[Suspect]) -> Iterator[_Group]:
+        """If the likeliest candidate repeats earlier crashes of all nodes, blame each write first on the crash that followed it."""
+        writes = group.writes
+        crashes = [each for each in candidates[1:] if each.took_all_down and _is_repeated_by(each, candidates[0])]
+        for crash in sorted(crashes, key=lambda each: each.fault.start):
+            lifted = crash.fault.certain[1] or 0
+            count = bisect_left(writes, lifted, key=lambda write: write.acknowledged)
+            earlier, later = writes[:count], writes[count:]
+            if not later or not _may_have_erased(crash, writes):
+                continue
+            if any(write.shown > lifted for write in earlier):
+                continue
+            others = [each.fault.invoked for each in candidates if each is not crash and each.until >= earlier[0].well]
+            yield group._replace(anchor=self._choose_anchor(earlier), writes=earlier, candidates=(crash.fault.invoked, *others))
+            writes = later
+        remaining = [each.fault.invoked for each in candidates if each not in crashes or each.until >= writes[0].well]
+        yield group._replace(anchor=self._choose_anchor(writes), writes=writes, candidates=tuple(remaining))
 
     def _needs_fault(self, writes: Sequence[Dated], candidates: Sequence[Suspect]) -> bool:
         """Return whether a later read showed one of the writes, or a candidate met them. Else they may never have been stored."""
@@ -238,6 +271,13 @@ def _may_have_erased(suspect: Suspect, writes: Sequence[Dated]) -> bool:
     if not suspect.took_all_down or not writes[0].acknowledged < suspect.fault.start < writes[-1].acknowledged:
         return False
     return all(write.well <= suspect.until for write in writes if write.acknowledged < suspect.fault.start)
+
+
+def _is_repeated_by(earlier: Suspect, later: Suspect) -> bool:
+    """Return whether the same kind of fault struck the same nodes again after it was lifted."""
+    if earlier.fault.end is None or earlier.fault.end > later.fault.start:
+        return False
+    return (earlier.fault.kind, earlier.struck) == (later.fault.kind, later.struck)
 
 
 def _collect_ids(suspects: Iterable[Suspect]) -> set[int]:

@@ -277,3 +277,25 @@ def test_the_page_scrolls_to_the_row_with_the_losses(tmp_path):
     results, _ = check(run.add_load(lambda at, *_: LOSE if 10 <= at < 15 else None).store(tmp_path / "run"))
     table = build_cost_table(results)
     assert table.worst and "isolated" in table.rows[table.worst][0]
+
+
+def lose_across_crashes(first_kind="power"):
+    """Return a run that loses 3 s of writes before a crash of all nodes, and the 1 s between that and a power cut."""
+    run = SimulatedRun().inject(first_kind, 8, 10, nodes=NODES).inject("power", 11, 12, nodes=NODES)
+    return run.add_load(lambda at, *_: REFUSE if 8 <= at < 10 else LOSE if 5 <= at < 11 else None)
+
+
+@pytest.mark.parametrize(("first_kind", "is_read", "lost_s"), [("power", False, [3, 1]), ("power", True, [0, 4]), ("kill", False, [0, 4])])
+def test_a_repeated_crash_answers_for_the_writes_before_it_unless_a_read_clears_it(tmp_path, first_kind, is_read, lost_s):
+    run = lose_across_crashes(first_kind)
+    if is_read:
+        added = [op.value for op in run.ops if (op.f, op.type) == ("add", "ok") and op.time <= to_ns(10.6)]
+        run.add_call(10.5, 10.6, 999, "read", None, "n1", result=added)
+    results, parts = check(run.store(tmp_path / "run"))
+    assert [round(row.lost / 50) for row in results.availability] == lost_s
+    assert all(results.availability[1].ops[0] in loss.candidates for loss in results.at_end[0].lost)
+    assert "power cut" in parts["likely cause"]
+
+
+def test_a_loss_is_not_accepted_because_two_crashes_may_have_shared_it(tmp_path):
+    assert sb.check(lose_across_crashes().store(tmp_path / "run"), max_loss="3.5s").results.valid is False

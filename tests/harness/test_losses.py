@@ -175,13 +175,14 @@ def test_entry_counts_locate_loss_if_no_read_does():
     results = combine_verdicts("store/x", {"set-full": SetFull().check(history, context)}, "linearizable", [])
     results.coverage, events = {"faults": {}}, [{"event": "nodes", "time": 0, "nodes": NODES}]
     annotate_causes(history, events, NODES, results)
-    (loss,) = results.at_end[0].lost
-    assert not loss.seen and loss.happened.faults == ["restart of n1, n2, n3 (16.0 to 16.5 s)", "restart of n1, n2, n3 (8.0 to 8.5 s)"]
+    loss, later_loss = results.at_end[0].lost
+    restarts = ["restart of n1, n2, n3 (8.0 to 8.5 s)", "restart of n1, n2, n3 (16.0 to 16.5 s)"]
+    assert not loss.seen and (loss.happened.faults, later_loss.happened.faults) == (restarts, restarts[::-1])
     shrank = [("n1", (15.8, 16.9), 79, 0), ("n2", (16.7, 17.0), 79, 2), ("n1", (7.9, 8.4), 20, 0), ("n3", (41.0, 42.0), 99, 0)]
     names = ("node", "between_s", "before", "after")
     results.convergence = {"shrank": [dict(zip(names, one)) for one in shrank]}
     annotate_causes(history, events, NODES, results)
-    assert loss.happened.faults == ["restart of n1, n2, n3 (16.0 to 16.5 s)", "restart of n1, n2, n3 (8.0 to 8.5 s)"]
+    assert loss.happened.faults == restarts
     assert dict(build_summary_parts(results))["timeline"].splitlines()[1] == (
         "n1 dropped from 20 to 0 entries between 7.9 s and 8.4 s; n1 dropped from 79 to 0 entries between 15.8 s and 17.0 s, "
         "and n2 lost entries too"
