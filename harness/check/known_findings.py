@@ -54,7 +54,7 @@ def match_known_finding(plan: Plan, results: Results) -> Known | None:
         # Prefer the most specific finding: the one that sets the most options.
         if about and safer_options and (best is None or len(risky.options) > best[0]):
             replay = _build_replay_args(finding, safer_options) if _is_same_test(plan, results, finding) else []
-            control = _build_control_args(plan, finding)
+            control = _build_control_args(plan, finding, safer_options)
             known = Known(finding.name, about, safer_options, finding.source, replay, control, list(finding.finds))
             known.besides = _list_other_differences(finding)
             if _has_other_values(safer_options, results):  # the verdict must not suggest two values for one setting
@@ -123,13 +123,23 @@ def _is_same_test(plan: Plan, results: Results, finding: Finding) -> bool:
         and not results.coverage.get("commands")  # a replay does not run them without a further option
         and plan.nodes == int(risky.get_value("--nodes") or Plan("").nodes)
         and plan.consistency == risky.get_value("--consistency")
-        and _list_chosen_load(plan) == risky.load
+        and _has_same_load(plan, risky)
     )
 
 
-def _list_chosen_load(plan: Plan) -> dict[str, str]:
-    """Return the workload's options, without the readers that a target switches off by itself."""
-    return {name: str(value) for name, value in plan.workload_options.items() if (name, value) != ("readers", False)}
+def _has_same_load(plan: Plan, risky: RunArguments) -> bool:
+    """Return whether the workload has the finding's options. A stored plan also lists those that the target sets by itself."""
+    from splitbrain.harness.core.target_loading import load_target_class
+
+    try:
+        defaults = load_target_class(risky.target).workload_options.get(plan.workload, {})
+    except SplitbrainError:  # a file that is no longer there
+        defaults = {}
+
+    def complete(options: Mapping[str, Any]) -> dict[str, str]:
+        return {name: str(value).lower() for name, value in {**defaults, **options}.items()}
+
+    return complete(plan.workload_options) == complete(risky.load)
 
 
 def _build_replay_args(finding: Finding, safer_options: Mapping[str, str]) -> list[str]:
@@ -147,12 +157,15 @@ def _list_other_differences(finding: Finding) -> list[str]:
     return words
 
 
-def _build_control_args(plan: Plan, finding: Finding) -> list[str]:
+def _build_control_args(plan: Plan, finding: Finding, safer_options: Mapping[str, str]) -> list[str]:
     """Return the control's command line. It uses the local cluster if the run did, since its user may have no Docker."""
     words = ["run", *finding.words("safe")]
     if plan.cluster == "local" and "--cluster" in words:
         position = words.index("--cluster")
         del words[position : position + 2]
+    for name, value in safer_options.items():
+        if value and f"{name}={value}" not in words:  # it is the default, but the command must show the fix
+            words += ["-o", f"{name}={value}"]
     return words
 
 

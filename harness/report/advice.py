@@ -64,6 +64,14 @@ def _advise_on_known_remedy(results: Results) -> str:
     return ""
 
 
+def describe_reference_test(results: Results) -> str:
+    """Return what the command that tries the fix runs, or "" if it replays this run or there is none."""
+    known = results.known
+    if known is None or not known.control or known.replay:
+        return ""
+    return "the reference test, with its own faults and durations; not a repeat of this run"
+
+
 def _advise_where_to_look(results: Results, example: Anomaly) -> str:
     """Return how to find the cause of a violation that has no known remedy."""
     # A run by URL has no logs of the nodes.

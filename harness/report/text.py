@@ -23,6 +23,7 @@ from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data, read_services
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import History
+from splitbrain.harness.report.advice import describe_reference_test
 from splitbrain.harness.report.brief import format_brief, point_to_details
 from splitbrain.harness.report.brief_history import build_brief_parts
 from splitbrain.harness.report.explain import format_log_quotes
@@ -139,8 +140,8 @@ def format_run_verdict(folder: Path, results: Results, in_full: bool = False) ->
         events = read_events(folder / "events.jsonl")
     results = upgrade_results(results, events, folder)
     commands = dict(list_next_steps(folder, results))
-    if in_full and "try the fix" in commands and results.known is not None and not results.known.replay:
-        commands["try the fix"] += "\n(the reference test, with its own faults and durations; not a repeat of this run)"
+    if note := describe_reference_test(results):
+        commands["try the fix"] += f"\n({note})"
     if results.coverage.get("commands") and commands:
         replay = "run again" if "run again" in commands else next(iter(commands))
         commands[replay] += "\na replay lists the schedule's commands, and runs them only with --allow-commands"

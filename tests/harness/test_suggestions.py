@@ -10,7 +10,9 @@ from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.registry import find
-from splitbrain.harness.report.text import list_next_steps
+from splitbrain.harness.report.page.cards import arrange_summary
+from splitbrain.harness.report.text import format_run_verdict, list_next_steps
+from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import write_plan
 from splitbrain.harness.store.resolve import get_promised_model, load_workload_class, make_target
 from splitbrain.harness.store.results import Results
@@ -28,8 +30,7 @@ def planned(monkeypatch):
     def plan_of(words):
         assert main(list(words)) == 0
         plan = plans.pop()
-        plan.workload = load_workload_class(plan, make_target(plan)).name
-        return plan
+        return set_up(plan).plan  # as a run stores it
 
     return plan_of
 
@@ -75,3 +76,16 @@ def test_the_suggestion_of_each_finding_is_its_control(tmp_path, planned, findin
 def test_no_replay_is_suggested_where_the_setting_was_never_tried(tmp_path, planned, name, more):
     words = get_suggestion(tmp_path / "run", planned, FINDINGS[name], *more)
     assert extract_settings(planned(words)) == extract_settings(planned(["run", *FINDINGS[name].words("safe")]))
+
+
+@pytest.mark.parametrize(("more", "is_replay"), [([], True), (["-w", "cas=true"], True), (["-w", "cas=false"], False)])
+def test_the_suggestion_shows_the_fix_and_says_if_it_is_another_test(tmp_path, planned, more, is_replay):
+    plan = planned(["run", *FINDINGS["opensearch/near-real-time"].words("risky"), *more])
+    write_plan(plan, tmp_path / "plan.toml")
+    results = Results(1, str(tmp_path), False, counts={"nonlinearizable": 1})
+    results.known = match_known_finding(plan, results)
+    commands = list(list_next_steps(tmp_path, results))
+    assert "-o reads=confirmed" in dict(commands)["try the fix"]
+    assert bool(results.known.replay) == is_replay
+    for shown in (format_run_verdict(tmp_path, results), str(arrange_summary(results, commands, []))):
+        assert ("not a repeat" in shown) != is_replay

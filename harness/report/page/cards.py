@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.report.advice import describe_reference_test
 from splitbrain.harness.report.summary import build_summary_parts
 from splitbrain.harness.store.results import Results
 
@@ -59,7 +60,10 @@ def arrange_summary(results: Results, commands: Parts, failures: Sequence[str], 
     subject = "".join(text for _, text in take(SUBJECT))
     warnings = [*take(WARNINGS), *(("warning", failure) for failure in failures)]
     example = take(EXAMPLE) if has_lead else ()
-    next_steps = Card("What to do next", take(ADVICE), commands, wide=results.valid is not False)
+    advice = list(take(ADVICE))
+    if "try the fix" in dict(commands) and (note := describe_reference_test(results)):
+        advice.append(("note", f"the command that tries the fix is {note}"))
+    next_steps = Card("What to do next", advice, commands, wide=results.valid is not False)
     if results.valid is False:
         if results.coverage:
             cards = [Card("When and why", take(CAUSES)), next_steps, Card("What went wrong", parts, wide=True)]
