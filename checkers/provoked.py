@@ -7,6 +7,7 @@ faults' intervals, the observed changes of primary, and the history's outline (i
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -58,6 +59,7 @@ def _find_failover_gaps(
     `goals` and `faults` are by kind of fault. `failovers` has the times at which the primary changed, ascending.
     """
     failover_s = next((float(event["T"]) for event in context.events if event.get("event") == "failover"), 0.0)
+    needed_s = MIN_FAILOVER_TIMES * failover_s
     is_primary_observable = any(event.get("event") == "primary-changed" for event in context.events)
     first_fault_start = min(span.start for kind in goals for span in faults[kind])
 
@@ -65,7 +67,7 @@ def _find_failover_gaps(
         spans = [span for kind in kinds for span in faults[kind]]
         # If no primary was ever observed, a fault that lasted long enough is assumed to have caused a failover.
         if not is_primary_observable:
-            return _longest_s(spans) >= MIN_FAILOVER_TIMES * failover_s
+            return _longest_s(spans) >= needed_s
         # Without `own`, any failover since the first fault counts. With it, one must happen during a fault of these kinds.
         if not own:
             return bool(failovers) and failovers[-1] >= first_fault_start
@@ -77,11 +79,13 @@ def _find_failover_gaps(
     else:
         unmet = [(list(goals), "")]
     for kinds, during in unmet:
-        longest = f"the longest {' or '.join(kinds)} lasted {_longest_s([span for kind in kinds for span in faults[kind]]):.1f} s"
+        longest_s = _longest_s([span for kind in kinds for span in faults[kind]])
+        shown_s = math.floor(longest_s * 10) / 10  # rounding up could reach `needed_s`
+        longest = f"the longest {' or '.join(kinds)} lasted {shown_s:.1f} s"
         text = (
             f"no failover happened{during}"
             if is_primary_observable
-            else f"{longest}, which may be too short, since a failover takes {failover_s:g} s or more"
+            else f"{longest}, which may be too short, since a failover can take {needed_s:g} s"
         )
         if may_hide_failovers(context.events):
             text = f"several nodes lead at once, so a failover{during} could not be confirmed"

@@ -137,8 +137,7 @@ def advise_on_valid_run(results: Results) -> str:
     if not results.coverage:
         return ""
     if not any(facts["exercised"] for facts in _get_faults(results)):
-        example = "clients" if results.tested.get("urls") else "partition"
-        return f"this says nothing about behavior under faults: run again with faults, such as --nemesis {example}"
+        return f"this says nothing about behavior under faults: run again with faults, such as --nemesis {_suggest_fault(results)}"
     if "suspicion" in (episodes := results.coverage.get("episodes") or {}):
         return f"the final reads confirmed no loss: add --time-limit {episodes['needed_s']} to your command to play all episodes"
     has_failed_over = bool((results.coverage.get("power") or {}).get("primary_changes"))
@@ -148,6 +147,14 @@ def advise_on_valid_run(results: Results) -> str:
     if others := results.tested.get("other_workloads"):
         return f"{advice}, and the workloads that were not run: --workload {' or '.join(others)}"
     return advice
+
+
+def _suggest_fault(results: Results) -> str:
+    """Return a value of --nemesis that works on the tested system."""
+    if results.tested.get("urls"):
+        return "clients"
+    # One node cannot be partitioned. Unlike a named kill, the default spares existing data.
+    return "default" if results.tested.get("nodes") == 1 else "partition"
 
 
 def advise_on_unknown(results: Results) -> str:

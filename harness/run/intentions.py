@@ -21,7 +21,8 @@ def record_intentions(events: EventLog, setup: Setup, workload: Workload, driver
     """Emit the events that describe the load, and what the schedule of `driver` can reach."""
     conditions = workload.conditions()
     workload_conditions = None if conditions is None else list(conditions)
-    declared = DeclaredConditions(workload_conditions, driver.provokes, elections, driver.failover_hint, setup.target.network is None)
+    hint = driver.failover_hint if setup.plan.admission.fails_over else "nothing was detected that would replace a failed primary"
+    declared = DeclaredConditions(workload_conditions, driver.provokes, elections, hint, setup.target.network is None)
     events.emit(CONDITIONS, msgspec.to_builtins(declared))
     if setup.target.fixed_load:
         events.emit("fixed-load", {})

@@ -31,7 +31,7 @@ from splitbrain.nemeses.schedule import blackout
 from splitbrain.nemeses.schedule.client_sides import may_block_clients
 from splitbrain.nemeses.schedule.conditions import required_facts
 from splitbrain.nemeses.schedule.episode_generator import EpisodeGenerator
-from splitbrain.nemeses.schedule.episode_player import TYPICAL_EPISODE_T, EpisodePlayer, Slot
+from splitbrain.nemeses.schedule.episode_player import TYPICAL_EPISODE_T, EpisodePlayer, Slot, suggest_time_limit
 from splitbrain.nemeses.schedule.episodes import Episode, list_features, list_missing_faults, list_uninstalled_episodes, read_episodes
 from splitbrain.nemeses.schedule.expand import generate_schedule, serialize_faults
 from splitbrain.nemeses.schedule.generator import schedule_generator, thread_name
@@ -107,7 +107,7 @@ class ScheduleDriver:
         if cluster.is_copy and blackout.make_blackout(fault_names, self._context):
             needed_s += blackout.estimate_blackout_time(request.failover_s)
         too_short = not path and not request.lines and self.time_limit_s < needed_s
-        self.failover_hint = f"--time-limit {math.ceil(needed_s)} leaves time for one" if too_short else ""
+        self.failover_hint = f"--time-limit {math.ceil(needed_s)} leaves time for one, if failover is automatic" if too_short else ""
         active = [line for line in self.lines if not line.is_left_out]
         explicit = [*fault_names, *(line.fault for line in active if not line.loose)]
         self.asked: list[str] = list(dict.fromkeys([*explicit, *(line.fault for line in active), *self.left_out]))
@@ -309,8 +309,8 @@ class ScheduleDriver:
         episode_s = TYPICAL_EPISODE_T * self._context.failover_s
         if not self.episodes or self.is_single_round or self.time_limit_s >= episode_s:
             return ""
-        shortage = f"an episode takes about {episode_s:.0f} s here, so none may be completed within {self.time_limit_s:g} s"
-        return f"{shortage}; all {len(self.episodes)} need about --time-limit {math.ceil(episode_s * len(self.episodes))}"
+        shortage = f"an episode can take {episode_s:.0f} s here, so few or none will be completed within {self.time_limit_s:g} s"
+        return f"{shortage}; all {len(self.episodes)} need about --time-limit {suggest_time_limit(episode_s * len(self.episodes))}"
 
     def strikes(self) -> list[dict[str, Any]]:
         """Return the first injection of each line, in the file format but without times. "instant" says that it takes no `for`.

@@ -208,5 +208,9 @@ class EpisodePlayer:
         if self._played:
             begun = len(self._played) + (0 if self.is_last_episode else 1)
             each_s = max(each_s, spent_s / begun)
-        needed_s = ESTIMATE_MARGIN * (spent_s + unplayed * each_s)
-        return ESTIMATE_STEP_S * math.ceil(needed_s / ESTIMATE_STEP_S)
+        return suggest_time_limit(spent_s + unplayed * each_s)
+
+
+def suggest_time_limit(expected_s: float) -> int:
+    """Return a round time limit, with a margin, for episodes that are expected to take this long."""
+    return ESTIMATE_STEP_S * math.ceil(ESTIMATE_MARGIN * expected_s / ESTIMATE_STEP_S)

@@ -157,8 +157,8 @@ def test_missing_failover_is_reported_and_unknown_only_if_essential():
 
 def test_fault_duration_counts_when_no_primary_is_observable():
     events = [T, declare(faults={"partition": [Failover(own=True)]}, elections=True)]
-    short = "the longest partition lasted 2.0 s, which may be too short, since a failover takes 1.5 s or more"
-    assert gaps(log_with_enough_ops().fault("partition", 11 * S, 13 * S), events=events) == [short]
+    short = "the longest partition lasted 2.9 s, which may be too short, since a failover can take 3 s"
+    assert gaps(log_with_enough_ops().fault("partition", 11 * S, 14 * S - S // 50), events=events) == [short]
     assert gaps(log_with_enough_ops().fault("partition", 11 * S, 14 * S), events=events) == []
 
 

@@ -6,6 +6,7 @@ import shutil
 import pytest
 
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.report.advice import advise_on_valid_run
 from splitbrain.harness.report.key_names import strip_run_prefix
 from splitbrain.harness.report.summary import build_summary_parts, choose_headline_anomaly, describe_headline, format_summary
 from splitbrain.harness.store.results import Results
@@ -153,3 +154,9 @@ def test_a_failed_search_is_not_counted_as_one_violation():
     counts = {"nonserializable": 1}
     results = Results(1, "x", False, counts=counts, checkers={"serial": {"counts": counts, "facts": {"txns": 21}}})
     assert describe_headline(results) == ("INVALID", "no order of the transactions explains what they read (nonserializable)")
+
+
+@pytest.mark.parametrize(("nodes", "fault"), [(1, "default"), (3, "partition")])
+def test_a_partition_is_suggested_only_for_several_nodes(nodes, fault):
+    results = Results(1, "x", True, coverage={"faults": {}}, tested={"nodes": nodes})
+    assert advise_on_valid_run(results).endswith(f"--nemesis {fault}")

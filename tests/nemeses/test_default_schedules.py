@@ -1,14 +1,17 @@
 """Tests that random schedules can provoke what their faults are meant to, on 1, 3 and 5 nodes."""
 
 from itertools import pairwise
+from types import SimpleNamespace
 
 import pytest
 
 from splitbrain.harness.cli.diagnostics.look import NodeRow, SystemReport, _apply_survey
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.run.intentions import record_intentions
 from splitbrain.harness.run.setup import set_up
-from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.plan import Admission, Plan
+from splitbrain.nemeses.schedule.episode_player import ESTIMATE_MARGIN, TYPICAL_EPISODE_T
 
 SEEDS = range(1, 21)
 
@@ -36,7 +39,7 @@ def test_without_partitions_another_fault_provokes_the_failover():
 
 def test_hint_for_a_short_run_leaves_time_for_a_failover():
     slow = {"target_options": {"T": 20.0}}
-    assert random_schedule("etcd", 3, 1, "partition", **slow).failover_hint == "--time-limit 84 leaves time for one"
+    assert random_schedule("etcd", 3, 1, "partition", **slow).failover_hint.startswith("--time-limit 84 ")
     longer = random_schedule("etcd", 3, 1, "partition", time_limit=84.0, **slow)
     assert longer.lines[0].lasts == 42.0 and not longer.failover_hint
 
@@ -69,3 +72,17 @@ def test_look_proposes_a_partition_only_between_several_nodes(nodes, first):
     found = SystemReport("redis", "Redis", [NodeRow(f"n{number}", f"db_{number}", "") for number in range(nodes)])
     _apply_survey(found, Survey(faults=("partition", "pause", "kill")))
     assert found.suggested == [first, "pause", "kill"]
+
+
+@pytest.mark.parametrize("fails_over", [True, False])
+def test_more_time_is_not_advised_where_nothing_replaces_the_primary(fails_over):
+    setup = set_up(Plan("redis", nemesis=["pause"], time_limit=8, admission=Admission(fails_over=fails_over)))
+    events, workload = {}, SimpleNamespace(name="set", conditions=list)
+    record_intentions(SimpleNamespace(emit=events.setdefault), setup, workload, setup.schedule(setup.nodes), True, 3)
+    assert ("--time-limit" in events["conditions"]["failover_hint"]) == fails_over
+
+
+def test_the_time_for_all_episodes_has_the_margin_of_the_verdict():
+    driver = random_schedule("etcd", 3, 1, "default", time_limit=10, target_options={"T": 2.0})
+    suggested_s = int(driver.describe_time_shortage().split()[-1])
+    assert suggested_s >= ESTIMATE_MARGIN * TYPICAL_EPISODE_T * 2.0 * len(driver.episodes)

@@ -87,7 +87,7 @@ class DeclaredConditions(msgspec.Struct):
     workload       the workload's conditions; None if it declares none
     faults         kind of fault -> what it is meant to provoke
     elections      whether a failover is possible: the system has elections and several nodes
-    failover_hint  how to leave time for a failover, if the schedule has none
+    failover_hint  how to leave time for a failover, if the schedule has none; or why none is to be expected
     sockets        False for nodes that exchange messages through the harness: hints must then not suggest --healthy or the fault `clients`
     """
 
