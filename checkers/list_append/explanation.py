@@ -120,7 +120,8 @@ def _list_to_json(elements: Sequence[Hashable] | None) -> list[Any] | None:
 
 def _explain_internal(finding: Finding, names: list[str]) -> str:
     expected, actual = finding.lists
-    must = f"given its own earlier micro-ops, {names[0]} must find {format_value(finding.key)} ending with {format_list(expected)}"
+    relation = "equal to" if finding.is_whole_list else "ending with"
+    must = f"given its own earlier micro-ops, {names[0]} must find {format_value(finding.key)} {relation} {format_list(expected)}"
     return f"{must}, yet it read {format_list(actual)}: a contradiction"
 
 

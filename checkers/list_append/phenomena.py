@@ -45,6 +45,7 @@ class Finding(NamedTuple):
     key: Hashable
     element: Hashable = None
     lists: tuple[Elements, ...] = ()
+    is_whole_list: bool = False  # for internal: an earlier read determines the whole list, not only its end
 
 
 def find_phenomena(versions: Versions) -> list[Finding]:
@@ -80,7 +81,7 @@ def _find_internal(txn: Txn) -> Iterator[Finding]:
         fits = mop.value == expected if is_whole_list else mop.value[len(mop.value) - len(expected) :] == expected
         if not fits and mop.key not in reported:
             reported.add(mop.key)
-            yield Finding("internal", (txn,), mop.key, None, (expected, mop.value))
+            yield Finding("internal", (txn,), mop.key, None, (expected, mop.value), is_whole_list)
         expected_by_key[mop.key] = (True, mop.value)
 
 

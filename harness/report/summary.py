@@ -92,10 +92,10 @@ def get_output_width() -> int:
     return max(MIN_WIDTH, min(TERMINAL_COLUMNS, shutil.get_terminal_size((WIDTH, 24)).columns)) if is_terminal else WIDTH
 
 
-def format_summary(results: Results, width: int = WIDTH) -> list[str]:
-    """Return the lines of the whole summary. `brief_history.py` writes the short one that the terminal shows by default."""
+def format_summary(results: Results, width: int = WIDTH, without: str | None = None) -> list[str]:
+    """Return the lines of the whole summary, except the part labelled `without`. `brief_history.py` writes the terminal's short one."""
     parts = add_cost_table(build_summary_parts(results), results, width=width)
-    return [line for label, text in parts for line in wrap_paragraph(label, text, width)]
+    return [line for label, text in parts if label != without for line in wrap_paragraph(label, text, width)]
 
 
 def build_summary_parts(results: Results) -> list[tuple[str, str]]:

@@ -204,3 +204,28 @@ def test_minimize_of_a_history_file_writes_into_the_current_folder(tmp_path, mon
     monkeypatch.chdir(tmp_path)
     assert main(["explain", str(folder / "history.jsonl"), "--minimize"]) == 1
     assert main(["check", "history.minimal.jsonl"]) == 1
+
+
+def commit(*transactions):
+    ops = []
+    for process, mops in enumerate(transactions):
+        invoked = [[kind, key, None if kind == "r" else value] for kind, key, value in mops]
+        ops += [(process, "invoke", "txn", invoked), (process, "ok", "txn", mops)]
+    return ops
+
+
+@pytest.mark.parametrize(("first", "expected"), [(["r", "x", []], "equal to []"), (["append", "x", 2], "ending with [2]")])
+def test_an_earlier_read_determines_the_whole_list(tmp_path, capsys, first, expected):
+    path = write_ops(tmp_path / "h.jsonl", commit([["append", "x", 1]], [first, ["r", "x", [1]]]))
+    assert main(["explain", path, "--anomaly", "internal"]) == 1
+    assert expected in " ".join(capsys.readouterr().out.split())
+
+
+def test_the_anomaly_of_the_headline_is_explained_first(tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.report.summary.summarize_sql", lambda example: ["see `splitbrain explain`"])
+    updates = [[["r", "x", []], ["append", "x", element]] for element in (1, 2)]
+    path = write_ops(tmp_path / "h.jsonl", commit(*updates, [["r", "x", [1]], ["r", "x", [1, 2]]]))
+    assert main(["explain", path, "--most", "1"]) == 1
+    summary, witness = capsys.readouterr().out.split("── 1 of")
+    assert "(lost-update)" in summary.splitlines()[0] and "\nlost-update" in witness
+    assert "splitbrain explain" not in summary

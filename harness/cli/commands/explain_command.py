@@ -31,8 +31,10 @@ from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.key_names import find_run_prefix
 from splitbrain.harness.report.kinds import RunReport, make_report
 from splitbrain.harness.report.message_diagram import draw_anomaly_messages
+from splitbrain.harness.report.statements import SQL_LABEL
 from splitbrain.harness.report.summary import format_summary, get_output_width
 from splitbrain.harness.report.text import format_verdict
+from splitbrain.harness.report.violations import choose_headline_anomaly
 from splitbrain.harness.store.results import Results
 
 
@@ -77,6 +79,15 @@ def _name_anomaly(anomaly: Anomaly) -> str:
 def _select_anomalies(results: Results, wanted: str) -> list[Anomaly]:
     """Return the anomalies with this type or name, or all for ""."""
     return [anomaly for anomaly in results.anomalies if wanted in ("", anomaly.type, _name_anomaly(anomaly))]
+
+
+def _rank_anomalies(results: Results, wanted: str) -> list[Anomaly]:
+    """Return the selected anomalies: the headline's example, then the others of its type, then the others that make the verdict."""
+    example = choose_headline_anomaly(results)
+    if example is None:
+        return []
+    selected = _select_anomalies(results, wanted)
+    return sorted(selected, key=lambda anomaly: (anomaly is not example, anomaly.type != example.type, anomaly.type not in results.broken))
 
 
 def _explain_findings(report: RunReport, request: CheckRequest, output: OutputOptions) -> int:
@@ -128,7 +139,7 @@ def _write_cycle_graphs(results: Results, output: OutputOptions, type_: str) -> 
         return
     from splitbrain.harness.report.cycle_picture import format_dot
 
-    text = format_dot(_select_anomalies(results, type_)[: output.most])
+    text = format_dot(_rank_anomalies(results, type_)[: output.most])
     if not text:
         print(f"\n{output.dot} was not written: none of these anomalies is a cycle of transactions")
         return
@@ -141,11 +152,11 @@ def _write_cycle_graphs(results: Results, output: OutputOptions, type_: str) -> 
 
 
 def _format_explanation(case: Case, results: Results, max_anomalies: int, type_: str) -> str:
-    selected = _select_anomalies(results, type_)
-    selected.sort(key=lambda anomaly: anomaly.type not in results.broken)  # those that make the verdict come first
+    selected = _rank_anomalies(results, type_)
     if not selected:
         return escape_lines(format_verdict(results, in_full=True))
-    parts, prefix = format_summary(results, get_output_width()), find_run_prefix(results)
+    parts = format_summary(results, get_output_width(), without=SQL_LABEL)  # each anomaly comes with all its SQL
+    prefix = find_run_prefix(results)
     for number, anomaly in enumerate(selected[:max_anomalies], 1):
         with isolate_failure("the explanation of an anomaly", results.path):
             parts += [
