@@ -287,3 +287,10 @@ def test_look_does_not_advise_itself(monkeypatch):
     with pytest.raises(SetupError) as refused:
         look_command.look_command(Plan("", ssh_hosts=["h1"]), as_json=False)
     assert "`splitbrain look`" not in refused.value.way_out
+
+
+def test_no_system_file_is_suggested_for_ssh_hosts(monkeypatch):
+    monkeypatch.setattr(look_command, "inspect_hosts", lambda *_: ProjectReport([], {}))
+    with pytest.raises(SetupError) as raised:
+        look_command.look_command(Plan("", ssh_hosts=["n1"]), as_json=False)
+    assert "TOML" not in raised.value.way_out and "--ssh-hosts" in raised.value.way_out

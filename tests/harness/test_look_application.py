@@ -3,6 +3,7 @@
 import contextlib
 import http.server
 import json
+import shlex
 import socket
 import threading
 from types import SimpleNamespace
@@ -10,7 +11,9 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.checkers.coverage import Coverage
+from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.commands import look_command as command
+from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.cli.diagnostics import application as probing
 from splitbrain.harness.cli.diagnostics.application import Api, ApplicationReport, format_application, inspect_application, probe_port
 from splitbrain.harness.cli.diagnostics.look import NodeRow, ProjectReport, SystemReport
@@ -288,3 +291,15 @@ def test_faults_on_other_services_are_counted_apart(on_target, valid, line):
     verdict = Coverage().check(History(log.ops), context(events=events, faults={"kill": {"possible": True}}))
     results = combine_verdicts("store/run", {"coverage": verdict}, "linearizable", [])
     assert results.valid == valid and line in " ".join(format_verdict(results).split())
+
+
+def test_the_equivalent_command_has_the_same_plan(detected, capsys, monkeypatch):
+    plans = []
+    monkeypatch.setattr(run_command, "run_and_report", lambda plan, *rest: plans.append((plan, rest)) or 0)
+    monkeypatch.setattr("splitbrain.harness.cli.commands.attached_runs.admit_attached_run", lambda *_: None)
+    typed = "--seed 7 --rate 50 --concurrency 4 --op-timeout 3 --healthy 0 --final-wait 30 -w reads=0.1 -w removes=0.2 --interval 3"
+    typed += " --consistency sequential --timeout 9 --memory 999 --store 'my runs' --keep-data --stop-on-anomaly --junit j.xml --no-html"
+    assert main(shlex.split(f"run --compose market --time-limit 10 {typed}")) == 0
+    printed = capsys.readouterr().err.split("equivalent command: splitbrain ")[1].splitlines()[0]
+    assert main(shlex.split(printed)) == 0
+    assert plans[0] == plans[1]

@@ -11,9 +11,10 @@ import math
 import re
 import shlex
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
@@ -61,6 +62,9 @@ from splitbrain.harness.store.resolve import get_faulted_plan
 FAILOVER_MARGINS = {FAILOVER_SCHEDULE: 1.5, COPY_SCHEDULE: 4.0}  # each needs a time limit of this many failover times
 SYSTEM_FILE_HINT = "describe its requests in a system file: docs/guides/application-failover.md"
 PROJECT_HINT = "--compose PROJECT, --context NAME --namespace NAME, --label key=value or --containers a,b,c"
+OPTIONS_FROM_PLAN = {"target", "option", "workload", "schedule", "nemesis", "time_limit", "max_outage", "max_latency", "max_loss"}
+OPTIONS_FROM_PLAN |= {"compose", "profile", "without", "set_up", "label", "containers", "service", "via"}
+OPTIONS_FROM_PLAN |= {"context", "namespace", "agent_image", "agent_namespace"}
 
 
 def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "") -> int:
@@ -128,7 +132,7 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "
         where = f" in these containers: {format_exclusions(detection.beside.items())}" if detection.beside else ""
         raise SetupError(f"{plan.target} was not detected{where}", "nothing was touched", way_out)
     if not detection.systems and not detection.application:
-        select_only_system(detection, [], is_look=True)
+        select_only_system(detection, [], is_look=True, is_ssh=bool(plan.ssh))
     return 0 if not detection.systems or any(not system.wrong for system in detection.systems) else 254
 
 
@@ -192,10 +196,11 @@ def _add_application_commands(plan: Plan, detection: ProjectReport) -> None:
         application.faults_command = format_run_command(msgspec.structs.replace(plan, service=names, nemesis=system.faults), system)
 
 
-def choose_target(plan: Plan, may_extend_time: bool = False, is_series: bool = False) -> SystemReport:
+def choose_target(plan: Plan, may_extend_time: bool = False, is_series: bool = False, other_options: Sequence[str] = ()) -> SystemReport:
     """Complete a plan that has no target with the system detected in its project, and a suitable workload and faults. Return it.
 
     With `is_series`, the plan is for a search or another series of runs, to which no `splitbrain run` command is equivalent.
+    `other_options` are appended to the printed commands.
     """
     if not plan.attach:
         way_out = f"name a target from `splitbrain list targets`, or use {PROJECT_HINT}"
@@ -208,12 +213,12 @@ def choose_target(plan: Plan, may_extend_time: bool = False, is_series: bool = F
         untested = f"testing a database does not test the application ({', '.join(application.members)})"
         _print_notice(f"note: {untested}; to draft scenarios for it: {application.command}")
         _print_notice(f"note: to test it during a failover, {SYSTEM_FILE_HINT}")
-    system = select_only_system(detection, [format_run_command(plan, each) for each in detection.systems])
+    system = select_only_system(detection, [format_run_command(plan, each, other_options) for each in detection.systems])
     if may_extend_time:
         plan.time_limit = _fit_time_limit(plan, system)
     print(_format_headline(system), file=sys.stderr)
     if not is_series:
-        print(f"equivalent command: {format_run_command(plan, system)}", file=sys.stderr)
+        print(f"equivalent command: {format_run_command(plan, system, other_options)}", file=sys.stderr)
     if system.not_default and not plan.nemesis and not plan.schedule:
         _print_notice(f"note: {_describe_omitted(system)}")
     _complete_plan(plan, system)
@@ -334,7 +339,19 @@ def choose_default_faults(plan: Plan) -> None:
         plan.nemesis = ["default"]
 
 
-def format_run_command(plan: Plan, system: SystemReport) -> str:
+def list_other_options(options: Mapping[str, Any], explicit: set[str]) -> list[str]:
+    """Return the words of the options of `run` that the user typed and that `format_run_command` does not take from the plan."""
+    words: list[str] = []
+    for name, value in options.items():
+        if name not in explicit - OPTIONS_FROM_PLAN or name.startswith("ssh_"):  # containers need no ssh options, and one is a secret
+            continue
+        flag = "-w" if name == "workload_option" else f"--{name.replace('_', '-')}"
+        for each in value if isinstance(value, list | tuple) else [value]:
+            words += [flag] if each is True else [flag, mask_option(str(each))]
+    return words
+
+
+def format_run_command(plan: Plan, system: SystemReport, other_options: Sequence[str] = ()) -> str:
     """Return the `splitbrain run` command that tests this system, with only the options it declares and no secrets."""
     completed = msgspec.structs.replace(plan, target_options=dict(plan.target_options), nemesis=list(plan.nemesis))
     _complete_plan(completed, system)
@@ -365,7 +382,7 @@ def format_run_command(plan: Plan, system: SystemReport) -> str:
             parts += ["-o", f"{name}={mask_option(value)}"]
     if not completed.is_measured_in_episodes:
         parts += ["--time-limit", f"{completed.time_limit:g}"]
-    return shlex.join(parts)
+    return shlex.join([*parts, *other_options])
 
 
 def format_risky_command(plan: Plan, system: SystemReport, kinds: Sequence[str]) -> str:

@@ -124,12 +124,20 @@ def _build_plan(options: Mapping[str, Any], explicit: set[str], resources: ExitS
         plan.api_server, plan.namespace_uid = namespace.server, namespace.uid
     if not plan.urls and (not plan.target or plan.attach):
         from splitbrain.harness.cli.commands.attached_runs import admit_attached_run
-        from splitbrain.harness.cli.commands.look_command import apply_detected_settings, choose_default_faults, choose_target
+        from splitbrain.harness.cli.commands.look_command import (
+            apply_detected_settings,
+            choose_default_faults,
+            choose_target,
+            list_other_options,
+        )
         from splitbrain.harness.store.resolve import has_database, request_database
 
         if not is_plan_file(str(options["target"])):
             request_database(plan)
-        system = apply_detected_settings(plan) if plan.target else choose_target(plan, may_extend_time="time_limit" not in explicit)
+        if plan.target:
+            system = apply_detected_settings(plan)
+        else:
+            system = choose_target(plan, may_extend_time="time_limit" not in explicit, other_options=list_other_options(options, explicit))
         is_new_application = has_database(plan) and not is_plan_file(str(options["target"]))
         if (is_system_file(str(options["target"])) or is_new_application) and "nemesis" not in explicit:  # --nemesis "" asks for no faults
             choose_default_faults(plan)

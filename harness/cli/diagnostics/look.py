@@ -389,7 +389,7 @@ def can_name_in_nemesis(kind: str) -> bool:
     return find("faults", kind).effect not in EFFECTS_NEEDING_OWN_NODES | {"command", "maintenance"}
 
 
-def select_only_system(project: ProjectReport, commands: Sequence[str], is_look: bool = False) -> SystemReport:
+def select_only_system(project: ProjectReport, commands: Sequence[str], is_look: bool = False, is_ssh: bool = False) -> SystemReport:
     """Return the system to test. Raise SetupError if there is none, more than one, or one that cannot be tested now."""
     if not project.systems:
         others = f": {format_exclusions(project.beside.items())}" if project.beside else ""
@@ -397,6 +397,8 @@ def select_only_system(project: ProjectReport, commands: Sequence[str], is_look:
         first_step = "describe it in a TOML file" if is_look else "`splitbrain look` prints a TOML file to start from"
         way_out = f"{first_step} (docs/guides/any-system.md); {way_out}"
         way_out = f"{project.application.command} drafts scenarios for the application; {way_out}" if project.application else way_out
+        if is_ssh:
+            way_out = "a run on ssh hosts needs none, since it starts its own servers: splitbrain run TARGET --ssh-hosts …"
         raise SetupError(f"no supported system was detected{others}", "nothing was touched", way_out)
     if len(project.systems) > 1:
         system_names = " and ".join(system.system for system in project.systems)
