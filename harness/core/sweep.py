@@ -105,16 +105,16 @@ class Sweep(Generic[T]):
         self._skipped |= self._dropped - known
 
     def describe_progress(self) -> str:
-        """Return the number of the current case, and an estimate such as `12 of 50, about 40 s left`, or a lower bound."""
+        """Return the number of the current case, and an estimate such as `12 of 50, about 40 s left`."""
         left = [self._all[position] for optional, _, position in self._waiting if not optional]
         done = sum(not self._all[position].optional for position in self._begun)
         if not left or done <= MIN_TIMED:
             return f"{done} of {done + len(left)}"
-        # A few cases that are followed up take most of the time, so a median would promise too much. So would quick kinds of fault.
+        # A few cases that are followed up take most of the time, so a median would promise too much.
         means = {fault: statistics.fmean(times) for fault, times in self._spent_s.items()}
         left_s = sum(means.get(case.fault, min(means.values())) for case in left)
-        bound = "about" if all(case.fault in means for case in left) else "at least"
-        return f"{done} of {done + len(left)}, {bound} {f'{left_s:.0f} s' if left_s < 100 else f'{left_s / 60:.0f} min'} left"
+        hedge = "about" if all(case.fault in means for case in left) else "perhaps"  # an untimed kind may be slower or quicker
+        return f"{done} of {done + len(left)}, {hedge} {f'{left_s:.0f} s' if left_s < 100 else f'{left_s / 60:.0f} min'} left"
 
     async def run(self, attempt: Callable[[Case[T], int], Awaitable[Reason | str]], has_time: Callable[[Case[T]], bool]) -> None:
         """Try the cases until none is left or `has_time` refuses one.

@@ -85,6 +85,7 @@ class LiveView:
         self.last_ok: dict[str, int] = {}  # node -> when an operation on it succeeded last
         self.progress: Mapping[str, Any] | None = None  # the latest such event, if the run tries faults point by point
         self.episode: Mapping[str, Any] | None = None  # the latest such event, if the run is measured in episodes
+        self._has_faults = bool(plan.nemesis or plan.schedule or plan.crash)
         self._live: Any = None
         self.names: Mapping[str, str] = {}  # node -> what the user calls it
         self.label = Path(plan.target).name  # what the title calls the target
@@ -137,6 +138,8 @@ class LiveView:
         kind = event["event"]
         if kind == "nodes":
             self.names = read_node_labels([event]) | (name_services(event) if self.plan.cluster == "docker" else {})
+        elif kind == "faults":  # the schedule of a replay may be empty
+            self._has_faults = bool(event["faults"])
         elif kind == PROGRESS:
             self.progress = event
         elif kind == EPISODE_EVENT and "total" in event:
@@ -157,7 +160,7 @@ class LiveView:
     def _describe_phase(self) -> str:
         if self.episode is not None:
             return describe_round(self.episode)
-        has_no_faults = self.phase == "fault" and not (self.plan.nemesis or self.plan.schedule or self.plan.crash)
+        has_no_faults = self.phase == "fault" and not self._has_faults
         return "load" if has_no_faults else PHASE_WORDS.get(self.phase, self.phase)
 
     def say(self, line: str) -> None:

@@ -150,3 +150,11 @@ def test_phases_are_printed_in_words(nemesis, words, capsys):
     for phase in ("target-up", "fault"):
         view.on_event({"time": 0, "event": "phase", "phase": phase})
     assert capsys.readouterr().out == f"    0.0 s  waiting for the system to be ready\n    0.0 s  {words}\n"
+
+
+@pytest.mark.parametrize("faults", [{}, {"kill": {"possible": True}}])
+def test_a_replay_announces_faults_only_if_it_has_some(faults, capsys):
+    view = LiveView(Plan("shop", schedule="run/schedule.toml"), text_only=True)
+    view.on_event({"time": 0, "event": "faults", "faults": faults})
+    view.on_event({"time": 0, "event": "phase", "phase": "fault"})
+    assert ("with faults" in capsys.readouterr().out) == bool(faults)

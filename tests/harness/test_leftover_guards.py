@@ -117,7 +117,7 @@ FORGET = "to leave the data and forget this run: docker volume rm record"
 @pytest.mark.parametrize(
     ("containers", "result", "removed", "left"),
     [
-        (["db", "removed"], (2, ""), ["removed 2 objects that run a1 had written to db"], []),
+        (["db", "removed"], (2, ""), ["removed 2 objects that run a1 had written"], []),
         (["db"], (0, "a key is left"), [], [f"a key is left; {FORGET}"]),
         (["db"], SetupError("no driver", way_out="install it"), [], [f"was not removed: no driver (hint: install it); {FORGET}"]),
         (["removed"], None, [], []),

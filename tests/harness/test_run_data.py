@@ -89,7 +89,7 @@ async def test_after_a_kill_data_is_removed_where_the_run_wrote_it(monkeypatch):
     monkeypatch.setattr(run_data, "load_target_class", lambda name: Shelf)
     volume = {"Name": "record", "Labels": {run_data.WROTE_LABEL: json.dumps({"target": "Shelf", "options": {"room": "cellar"}})}}
     docker = engine(volume, there=["web", "db"])
-    assert remove_leftover_data(docker, "ab", ["web", "db"]) == (["removed 2 objects that run ab had written to web, db"], [])
+    assert remove_leftover_data(docker, "ab", ["web", "db"]) == (["removed 2 objects that run ab had written"], [])
     assert Shelf.tidied == [(["n2"], "cellar", "ab-")]
     del seen["n2"]
     assert remove_leftover_data(docker, "ab", ["web"]) == (

@@ -96,7 +96,7 @@ def test_dropped_cases_are_counted_and_progress_has_an_estimate():
     assert (coverage.cases, coverage.cases_tried, coverage.redundant, coverage.not_tried) == (4, 4, 1, [])
 
 
-def test_the_estimate_counts_slow_cases_and_is_a_lower_bound_until_each_fault_was_timed(monkeypatch):
+def test_the_estimate_counts_slow_cases_and_is_a_guess_until_each_fault_was_timed(monkeypatch):
     sweep, said, spent = Sweep(), [], []
     monkeypatch.setattr("splitbrain.harness.core.sweep.time", SimpleNamespace(monotonic=lambda: sum(spent)))
     cases = [("race", 1), ("race", 1), ("race", 7), ("race", 3), ("crash", 20), ("crash", 20), ("crash", 20)]
@@ -108,7 +108,7 @@ def test_the_estimate_counts_slow_cases_and_is_a_lower_bound_until_each_fault_wa
         return ""
 
     asyncio.run(sweep.run(attempt, lambda _: True))
-    assert said[3:] == ["4 of 7, at least 9 s left", "5 of 7, at least 6 s left", "6 of 7, about 20 s left", "7 of 7"]
+    assert said[3:] == ["4 of 7, perhaps 9 s left", "5 of 7, perhaps 6 s left", "6 of 7, about 20 s left", "7 of 7"]
 
 
 def test_polls_and_periodic_jobs_are_no_points():

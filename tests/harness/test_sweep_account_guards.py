@@ -42,7 +42,7 @@ async def test_progress_counts_an_optional_case_only_once_it_is_begun():
         (["kill"] * 4, [100] * 4, ["1 of 4", "2 of 4", "3 of 4, about 2 min left", "4 of 4"]),
         (["kill"] * 4, [6000] * 4, ["1 of 4", "2 of 4", "3 of 4, about 100 min left", "4 of 4"]),
         (["kill", "cut", "kill", "cut"], [2, 30, 2, 0], ["1 of 4", "2 of 4", "3 of 4, about 30 s left", "4 of 4"]),
-        (["kill", "cut", "kill", "tear"], [2, 30, 2, 0], ["1 of 4", "2 of 4", "3 of 4, at least 2 s left", "4 of 4"]),
+        (["kill", "cut", "kill", "tear"], [2, 30, 2, 0], ["1 of 4", "2 of 4", "3 of 4, perhaps 2 s left", "4 of 4"]),
     ],
 )
 async def test_the_time_left_is_estimated_from_the_third_case_on_by_the_mean_of_each_fault(monkeypatch, faults, seconds, progress):

@@ -370,3 +370,10 @@ def test_scenario_run_without_a_verdict_exits_with_2(tmp_path, monkeypatch, caps
 )
 def test_behaviour_of_replicas_is_told_in_entries_and_seconds(notation, words):
     assert describe_feature(f"replicas apart {notation}") == f"replicas {words}"
+
+
+def test_shrink_counts_no_confirming_runs_that_it_did_not_make(invalid_run, monkeypatch, capsys):
+    Runs(monkeypatch, lambda _, faults: "kill" not in faults)
+    assert shrink(invalid_run, "15s") == 0
+    reason = capsys.readouterr().out.split("not confirmed")[1].splitlines()[0]
+    assert "time" in reason and not any(map(str.isdigit, reason))

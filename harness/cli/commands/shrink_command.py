@@ -29,7 +29,7 @@ from splitbrain.harness.experiments.batch import forward_signals
 from splitbrain.harness.experiments.crash_names import name_crashes
 from splitbrain.harness.experiments.reductions import ShrinkCase, Variant, describe_case, list_case_faults, read_node_roles, simplify_line
 from splitbrain.harness.experiments.relative_cases import list_relative_cases
-from splitbrain.harness.experiments.shrink_run import CONFIRMATION_RUNS, Reproduction, RunShrinker, write_case
+from splitbrain.harness.experiments.shrink_run import Reproduction, RunShrinker, write_case
 from splitbrain.harness.report.crashes import CRASH
 from splitbrain.harness.report.statements import format_sql
 from splitbrain.harness.run.url_runs import admit_series
@@ -134,7 +134,8 @@ def _print_result(case: ShrinkCase, shrunk: ShrinkCase, confirmed: Reproduction,
     if confirmed.is_decided:
         print(f"occurs  {confirmed}; in at least {confirmed.rate.lower_bound:.0%} of runs, with 95 % confidence")
     else:
-        print(f"occurs  {shrinker.best_rate} while shrinking; not confirmed by {CONFIRMATION_RUNS} new runs")
+        why = f"{format_count(confirmed.rate.tried, 'new run')} had no verdict" if confirmed.rate.tried else "no time was left for new runs"
+        print(f"occurs  {shrinker.best_rate} while shrinking; not confirmed, since {why}")
     unfinished = "; the time was up before everything was tried" if shrinker.is_out_of_time else ""
     print(f"took    {format_count(shrinker.runs, 'run')}{unfinished}")
     if undecided := shrinker.describe_undecided():

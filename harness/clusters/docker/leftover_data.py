@@ -32,7 +32,7 @@ def remove_leftover_data(engine: Engine, run_id: str, containers: Sequence[str])
     outcomes = [_remove_labelled(labels[name], run_id, existing) for name in (WROTE_LABEL, APPLICATION_LABEL) if name in labels]
     removed = sum(count for count, _ in outcomes)
     left = "; ".join(problem for _, problem in outcomes if problem)
-    message = f"removed {format_count(removed, 'object')} that run {run_id} had written to {', '.join(existing)}"
+    message = f"removed {format_count(removed, 'object')} that run {run_id} had written"
     forget_hint = f"to leave the data and forget this run: docker volume rm {' '.join(volume['Name'] for volume in records)}"
     return [message] if removed else [], [f"{left}; {forget_hint}"] if left else []
 
