@@ -116,7 +116,7 @@ def count_client_connections(survey: Survey) -> int:
 def describe_free_connections(free: int) -> str:
     """Return how the free connections are shared."""
     left = free - count_usable_connections(free)
-    return f"this user may open {format_count(free, 'more connection')}" + (f", and Splitbrain leaves {left} free" if left else "")
+    return f"this user may open {format_count(free, 'more connection')}" + (f", and Splitbrain leaves {left:,} free" if left else "")
 
 
 def check_connections(survey: Survey, needed: int, what: str) -> None:

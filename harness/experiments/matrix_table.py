@@ -8,6 +8,7 @@ from __future__ import annotations
 import statistics
 from collections.abc import Callable, Collection, Iterator, Sequence
 
+from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.experiments.fairness import describe_fault_difference
 from splitbrain.harness.experiments.matrix import SIDES, Row
 from splitbrain.harness.experiments.matrix_results import Measurement
@@ -152,7 +153,7 @@ def format_matrix_conditions(measurements: Sequence[Measurement]) -> str:
     parallelism = f"up to {at_once} in parallel on one machine" if at_once > 1 else "one after the other"
     clusters = " and ".join(sorted({measurement.cluster for measurement in measurements}))
     lag = f"the harness's own p99 scheduling lag was {lag_ms:.1f} ms in the median run"
-    return f"{len(measurements)} runs on {clusters}, {parallelism}; {lag}."
+    return f"{format_count(len(measurements), 'run')} on {clusters}, {parallelism}; {lag}."
 
 
 def select_pattern_results(row: Row, measurements: Sequence[Measurement]) -> list[Measurement]:

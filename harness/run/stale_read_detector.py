@@ -10,6 +10,7 @@ from collections.abc import Hashable
 from typing import Any
 
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.history.keys import has_named_key
 
 UNSUPPORTED_OPS = frozenset({"cas", "remove", "txn"})  # operations after which a key is not watched any more
@@ -75,7 +76,8 @@ class StaleReadDetector:
                 _forget_half(state.done)
         elif op.f == "read" and isinstance(value, list) and state.added:
             if len(value) < read_floor:
-                self.first = f"{op.time / 1e9:.1f} s: a read{key_suffix} missed at least {read_floor - len(value)} acknowledged elements"
+                missed = format_count(read_floor - len(value), "acknowledged element")
+                self.first = f"{op.time / 1e9:.1f} s: a read{key_suffix} missed at least {missed}"
         elif op.f == "read" and isinstance(value, Hashable) and state.done:
             # The read is stale if its value's write was acknowledged before a later write was invoked, and that one was
             # acknowledged before the read began. None is the initial value; an unknown value gets the benefit of the doubt.

@@ -307,14 +307,14 @@ def _find_problem(site: Site, infos: InfoByNode, primaries: list[Node], sentinel
         name, info = next(iter(infos.items()))
         return f"no node is the primary: {node_names[name]} is a replica of {info.get('master_host')}:{info.get('master_port')}"
     if disconnected := [node_names[name] for name, each in infos.items() if each["role"] == "slave" and each["master_link_status"] != "up"]:
-        return f"{', '.join(disconnected)} has no link to the primary"
+        return f"{', '.join(disconnected)} {'has' if len(disconnected) == 1 else 'have'} no link to the primary"
     if silent := [node_names[name] for name, each in sentinel_views.items() if each is None]:
         return (
-            f"{', '.join(silent)} does not report which primary it monitors (to authenticate: -o sentinel_user=NAME -o "
+            f"{', '.join(silent)} did not report the monitored primary (to authenticate: -o sentinel_user=NAME -o "
             "sentinel_password=env:NAME)"
         )
     if down := [node_names[name] for name, each in sentinel_views.items() if each and "down" in each["flags"]]:
-        return f"{', '.join(down)} considers the primary down"
+        return f"{', '.join(down)} {'considers' if len(down) == 1 else 'consider'} the primary down"
     return ""
 
 

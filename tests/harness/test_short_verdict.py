@@ -124,4 +124,4 @@ def test_progress_does_not_call_a_missing_element_a_stale_read(capsys):
     for index, (type_, f, value) in enumerate([("invoke", "add", 1), ("ok", "add", 1), ("invoke", "read", None), ("ok", "read", [])]):
         view.on_op(Op(index=index, time=index, process=0, type=type_, f=f, value=value))
     out = capsys.readouterr().out
-    assert "a read missed at least 1 acknowledged" in out and "stale" not in out
+    assert "a read missed at least 1 acknowledged element\n" in out and "stale" not in out

@@ -18,6 +18,7 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
+from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.experiments.pacelc.window import OpStatistics, Window
 
 MIN_AVAILABILITY = 0.9  # not 1, because some ops fail until a node notices the partition
@@ -81,9 +82,8 @@ def _describe_consistency(window: Window) -> str:
         return f"{window.reads.ok} reads, linearizable"
     if not window.stale:
         return "not linearizable, though no read missed an acknowledged write: a later read did not see a value that an earlier one saw"
-    return (
-        f"not linearizable: {window.stale_share:.1%} of reads were stale, by up to {window.versions} versions and {window.behind_ms:g} ms"
-    )
+    versions = format_count(window.versions, "version")
+    return f"not linearizable: {window.stale_share:.1%} of reads were stale, by up to {versions} and {window.behind_ms:g} ms"
 
 
 def _format_nodes(side: Window) -> str:
