@@ -36,6 +36,15 @@ def test_backends_are_called_by_the_proxy_and_not_its_callers():
     assert trace_backends(tables, OWNERS, {"n2", "n3", "n4", "n5"}) == ["n2", "n3"]
 
 
+def test_a_closed_connection_whose_listener_is_gone_makes_no_backend():
+    tables = {
+        "n1": table(1, 80, (35000, 4, 50000, "06"), (41000, 2, 8080, "06")),  # n4 had called a relay on port 35000
+        "n2": table(2, 8080),
+        "n4": table(4, 9100),
+    }
+    assert trace_backends(tables, OWNERS, {"n2", "n4"}) == ["n2"]
+
+
 @pytest.mark.parametrize("spec", ["one", "all"])
 async def test_selectors_include_backends_but_no_other_service(spec):
     chosen = set()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Collection, Mapping
 
-from splitbrain.harness.core.util.procfs import LISTENING, parse_sockets
+from splitbrain.harness.core.util.procfs import ESTABLISHED, LISTENING, parse_sockets
 
 
 def parse_listening_ports(table: str) -> tuple[int, ...]:
@@ -29,11 +29,16 @@ def trace_backends(tables: Mapping[str, str], owners: Mapping[str, str], apart: 
 def trace_calls(tables: Mapping[str, str], owners: Mapping[str, str]) -> dict[str, set[str]]:
     """Return node -> the nodes that it connects to, given the arguments of `trace_backends`."""
     calls: dict[str, set[str]] = {node: set() for node in tables}
+    ports = {node: parse_listening_ports(table) for node, table in tables.items()}
     for node, table in tables.items():
-        ports = parse_listening_ports(table)
         for each in parse_sockets(table):
-            if each.state != LISTENING and (peer := owners.get(each.peer[0], "")) in calls:
-                # A connection on a listening port was opened by the peer. Any other was opened by this node.
-                caller, called = (peer, node) if each.own[1] in ports else (node, peer)
-                calls[caller].add(called)
+            peer = owners.get(each.peer[0], "")
+            if each.state == LISTENING or peer not in calls:
+                continue
+            # The listening end was called. A closed connection can outlive its listener, such as a relay of the last run, and then has
+            # no known direction. An open one without a listener is taken to be outgoing, since the peer may forward that port.
+            if each.own[1] in ports[node]:
+                calls[peer].add(node)
+            elif each.peer[1] in ports[peer] or each.state == ESTABLISHED:
+                calls[node].add(peer)
     return calls
