@@ -226,7 +226,7 @@ class _Dating:
             lifted = crash.fault.certain[1] or 0
             count = bisect_left(writes, lifted, key=lambda write: write.acknowledged)
             earlier, later = writes[:count], writes[count:]
-            if not later or not _may_have_erased(crash, writes):
+            if not earlier or not later or not _may_have_erased(crash, writes):
                 continue
             if any(write.shown > lifted for write in earlier):
                 continue
