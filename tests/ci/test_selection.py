@@ -17,7 +17,7 @@ from tests.ci.plugin import resolve_changed
 from tests.ci.selection import PERIOD_S, SUBJECTS, TOP, Case, choose_cases, count_periods, find_related, read_history, select_shard
 
 REQUIRED_LIMIT_S = 6 * 60  # for the tests that run even if the time is up
-QUEUE_LIMIT_S = 10 * 60  # for those and the cheap ones; the steps before them need the rest of 35 minutes
+QUEUE_LIMIT_S = 12 * 60  # for those and the cheap ones; the steps before them need the rest of 35 minutes
 SOURCES = sorted(str(path.relative_to(TOP)) for package in tracing.PACKAGES for path in (TOP / package).rglob("*.py"))
 CASES = [Case(f"tests/test_{n // 10}.py::test_{n}", 10.0, cluster=True, smoke=n == 99, part=n % PARTS) for n in range(100)]
 

@@ -210,9 +210,14 @@ def test_commands_hidden_in_lists_tables_and_workflows_are_found():
     assert find_unexplained_commands(page) == ["splitbrain run etcd --seed 99", "kubectl get pods", "make"]
 
 
+@cache
+def list_all_unrun_commands() -> list[str]:
+    return [command for page in PAGES for command in find_unrun_commands(page.read_text())]
+
+
 @pytest.mark.parametrize("pattern", REASONS_NOT_TO_RUN)
 def test_every_reason_not_to_run_is_needed(pattern):
-    assert any(re.search(pattern, command) for page in PAGES for command in find_unrun_commands(page.read_text()))
+    assert any(re.search(pattern, command) for command in list_all_unrun_commands())
 
 
 @pytest.mark.parametrize("page", PAGES, ids=name_page)
