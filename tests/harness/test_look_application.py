@@ -303,3 +303,9 @@ def test_the_equivalent_command_has_the_same_plan(detected, capsys, monkeypatch)
     printed = capsys.readouterr().err.split("equivalent command: splitbrain ")[1].splitlines()[0]
     assert main(shlex.split(printed)) == 0
     assert plans[0] == plans[1]
+
+
+@pytest.mark.parametrize("value", ["root:hunter2@tcp(db)/x", "password=hunter2 host=db", "postgres://me:hunter2@db"])
+def test_the_equivalent_command_hides_the_password_of_a_workload_option(value):
+    _, word = command.list_other_options({"workload_option": [f"dsn={value}"]}, {"workload_option"})
+    assert word.startswith("dsn=") and "hunter2" not in word

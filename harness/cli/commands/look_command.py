@@ -347,7 +347,13 @@ def list_other_options(options: Mapping[str, Any], explicit: set[str]) -> list[s
             continue
         flag = "-w" if name == "workload_option" else f"--{name.replace('_', '-')}"
         for each in value if isinstance(value, list | tuple) else [value]:
-            words += [flag] if each is True else [flag, mask_option(str(each))]
+            if each is True:
+                words.append(flag)
+            elif flag == "-w":  # some secrets are recognized only at the start of a value
+                key, separator, text = each.partition("=")
+                words += [flag, key + separator + mask_option(text)]
+            else:
+                words += [flag, mask_option(str(each))]
     return words
 
 
