@@ -88,8 +88,11 @@ class RejoinWatcher:
         """Probe the nodes that are still awaited. A run ends once its replicas are in sync, which may be just after their last probe."""
         # A deposed primary may just have stepped down. Unless the target reports denials, its claim ends only after several polls.
         for _ in range(MAX_MISSED_POLLS):
-            if any(self._primaries.claims.is_deposed(node) for node in self._awaited):
-                await self._primaries.poll()
+            if not any(self._primaries.claims.is_deposed(node) for node in self._awaited):
+                break
+            await self._primaries.poll()
+            if self._primaries.problem:  # failed polls in quick succession would end a claim that still stands
+                break
         await asyncio.gather(*(self._record_if_rejoined(node) for node in self._awaited))
 
     def close(self) -> None:

@@ -36,17 +36,19 @@ def test_deposed_primary_rejoins_only_when_it_steps_down(tmp_path):
     assert rejoins["n2"] < 0.6 < rejoins["n1"]
 
 
-@pytest.mark.parametrize("steps_down", [True, False])
-def test_a_rejoin_just_before_the_end_is_seen(tmp_path, steps_down):
+@pytest.mark.parametrize("ending", ["steps down", "keeps its claim", "poll fails"])
+def test_a_rejoin_just_before_the_end_is_seen(tmp_path, ending):
     class LastMoment(FailingOver):
         async def primaries(self, site):
             if site.plane.cut_at is None:
                 return ["n1"]
             is_ending = '"final"' in (tmp_path / "events.jsonl").read_text()
-            return ["n2"] if steps_down and is_ending else ["n1", "n2"]
+            if is_ending and ending == "poll fails":
+                raise ConnectionError
+            return ["n2"] if is_ending and ending == "steps down" else ["n1", "n2"]
 
     [fault], events = run_schedule(tmp_path, LastMoment, CUT, time_limit=1)
-    assert ("n1" in measure_rejoins(fault, events)) is steps_down
+    assert ("n1" in measure_rejoins(fault, events)) is (ending == "steps down")
 
 
 def test_primary_that_is_deposed_after_the_heal_rejoins_again(tmp_path):
