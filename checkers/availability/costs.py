@@ -109,8 +109,9 @@ def _describe_occasion(run: Run, faults: Sequence[FaultInterval]) -> str:
             return f"{subject} overlapped"
         return f"{subject} came in a row" if period_count == len(faults) else f"{subject} overlapped or came in a row"
     clauses = [describe_fault_clause(fault, run.node_count, run.list_primaries(fault.start)) for fault in faults]
-    if len({name_fault(fault, run.node_count) for fault in faults}) == 1:  # only the roles can differ: keep those before the first fault
-        clauses = clauses[:1] * len(faults)
+    without_roles = [describe_fault_clause(fault, run.node_count, ()) for fault in faults]
+    if len(set(without_roles)) < len(set(clauses)):  # a node's role changed between like faults, so no role is true of both
+        clauses = without_roles
     return _join_phrases(clauses, " and " if period_count == 1 else " and then ")
 
 

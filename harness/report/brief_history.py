@@ -82,7 +82,7 @@ def _describe_invalid(results: Results) -> Iterator[Part]:
     if not violations.names_cause:
         row = find_losing_fault(results)
         is_fault_named = row is not None and len(row.ops) == 1  # the table does not say which of several faults is the likeliest cause
-        shown = None if _is_replaced_by_missing_item(results, example) else example
+        shown = Anomaly("lost-write", get_missing_item(results)) if _is_replaced_by_missing_item(results, example) else example
         yield from describe_brief_cause(results, shown, is_fault_named)
     types = violations.other_types
     others = describe_types(results, types, most=1 if len(types) == 1 else 0)

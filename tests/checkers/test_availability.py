@@ -435,3 +435,4 @@ def test_a_node_that_lost_its_role_between_two_like_faults_is_named_once():
     run.emit(0, "primary-changed", primaries=["n1"]).emit(7, "primary-changed", before=["n1"], primaries=["n2"])
     _, (row,) = check(run.add_load(down(5, 12)))
     assert row.occasion.count("n1") == 1 and "twice" in row.occasion
+    assert "primary" not in row.occasion

@@ -278,3 +278,5 @@ def test_the_cause_names_its_violation_if_the_example_is_another(count):
     parts = dict(build_brief_parts(results))
     assert "k218" in parts["example"] and "k212" in parts["likely cause"]
     assert ("kept" in parts["likely cause"]) == (count > 1)
+    results.known = Known("x/y", "reads may be stale", {"reads": "safe"}, "", [], [], [stale.type])
+    assert stale.type in dict(build_brief_parts(results))["likely cause"]  # it does not explain the missing write
