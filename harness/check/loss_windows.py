@@ -274,7 +274,7 @@ def _may_have_erased(suspect: Suspect, writes: Sequence[Dated]) -> bool:
 
 
 def _is_repeated_by(earlier: Suspect, later: Suspect) -> bool:
-    """Return whether the same kind of fault struck the same nodes again after it was lifted."""
+    """Return whether the same kind of fault hit the same nodes again after it was lifted."""
     if earlier.fault.end is None or earlier.fault.end > later.fault.start:
         return False
     return (earlier.fault.kind, earlier.struck) == (later.fault.kind, later.struck)
