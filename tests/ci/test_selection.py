@@ -202,7 +202,8 @@ def test_every_source_folder_selects_an_end_to_end_test_that_executes_it(real_ca
 @pytest.mark.smoke
 def test_the_stored_durations_are_those_of_existing_tests(real_cases):
     names = {name for case in real_cases for name in (case.id, strip_parameters(case.id))}
-    assert not read_durations().keys() - names, "remove or rename these rows of tests/durations.tsv"
+    stale = sorted(read_durations().keys() - names)
+    assert not stale, f"remove or rename these rows of tests/durations.tsv: {stale}"
 
 
 @pytest.mark.smoke
