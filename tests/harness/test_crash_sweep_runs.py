@@ -182,16 +182,7 @@ def test_sweep_is_a_run_like_any_other(tmp_path, splitbrain_run):
 
 @pytest.mark.slow
 @pytest.mark.cluster
-def test_another_load_is_no_fix(tmp_path):
-    [finding] = sweep(tmp_path, IN_PLACE, "--stop-on-anomaly")["findings"]
-    after = splitbrain("run", finding["run"], "-o", "value_size=100", "-o", "python=python3", "--repeat", 1, "--json")
-    series = json.loads(after.stdout)["series"]
-    assert (series["system_changes"], series["test_changes"]) == (["-o python=python3"], ["-o value_size=100"])
-
-
-@pytest.mark.slow
-@pytest.mark.cluster
-def test_fix_that_removes_the_point_is_shown_by_the_hinted_sweep(tmp_path):
+def test_fix_that_removes_the_point_is_shown_by_the_hinted_sweep_and_another_load_is_no_fix(tmp_path):
     [finding] = sweep(tmp_path, IN_PLACE, "--stop-on-anomaly")["findings"]
     assert finding["summary"].startswith("kill after truncating open of `*-set-*`, before write of `*-set-*`")
     (tmp_path / "fixed.py").write_text(RENAMING)
@@ -199,6 +190,10 @@ def test_fix_that_removes_the_point_is_shown_by_the_hinted_sweep(tmp_path):
     assert after.returncode == 2
     hinted = splitbrain(*shlex.split(after.stdout.partition("sweep again: splitbrain ")[2].splitlines()[0]), cwd=tmp_path)
     assert hinted.returncode == 0 and hinted.stdout.startswith("VALID"), hinted.stdout + hinted.stderr
+
+    other_load = splitbrain("run", finding["run"], "-o", "value_size=100", "-o", "python=python3", "--repeat", 1, "--json")
+    series = json.loads(other_load.stdout)["series"]
+    assert (series["system_changes"], series["test_changes"]) == (["-o python=python3"], ["-o value_size=100"])
 
 
 @pytest.mark.slow
