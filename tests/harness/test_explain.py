@@ -229,3 +229,5 @@ def test_the_anomaly_of_the_headline_is_explained_first(tmp_path, capsys, monkey
     summary, witness = capsys.readouterr().out.split("── 1 of")
     assert "(lost-update)" in summary.splitlines()[0] and "\nlost-update" in witness
     assert "splitbrain explain" not in summary
+    assert main(["explain", path, "--minimize", "--out", str(tmp_path / "small.jsonl")]) == 1
+    assert "lost-update" in capsys.readouterr().out.splitlines()[0]

@@ -60,7 +60,7 @@ def explain_command(path: Path, request: CheckRequest, output: OutputOptions) ->
         raise UsageError(f"{path} cannot be read: {error.strerror}", way_out="give a run's folder or a history file") from error
     if case is None:
         return _explain_findings(make_report(results), request, output)
-    selected = _select_anomalies(results, output.anomaly)
+    selected = _rank_anomalies(results, output.anomaly)
     if output.anomaly and not selected:
         present = ", ".join(dict.fromkeys([*results.counts, *map(_name_anomaly, results.anomalies)])) or "none"
         raise UsageError(f"{path} has no anomaly {output.anomaly!r}", way_out=f"available: {present}")
