@@ -29,6 +29,7 @@ DEFINITE_ERRORS: Mapping[int, tuple[str, str]] = {  # error code -> (why the req
     10014: ("the consumer does not exist", ERRORS_URL),
     10037: ("message not found", ERRORS_URL),
     10038: ("the request must have no payload", ERRORS_URL),
+    10052: ("the stream's configuration is invalid", ERRORS_URL),
     10054: ("the message is too large to be stored", ERRORS_URL),
     10056: ("the stream name does not match the request's subject", ERRORS_URL),
     10059: ("the stream does not exist", ERRORS_URL),

@@ -19,11 +19,13 @@ from splitbrain.harness.core.protocols.entry_point import get_entry_point
 from splitbrain.harness.core.protocols.target import Site
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.targets.database import serving_nodes
-from splitbrain.targets.nats.connection import NatsConnection, Refused
+from splitbrain.targets.nats.connection import NS_PER_S, NatsConnection, Refused
 
 STREAM_PREFIX = "splitbrain-"  # in the name of every stream that a run creates
 MAX_REPLICAS = 5
 STREAM_NOT_FOUND = 10059
+INVALID_CONFIG = 10052
+DUPLICATE_WINDOW_S = 20 * 60  # a partition can delay a message until TCP gives up, which takes about 15 minutes on Linux
 STREAM_KINDS: Mapping[str, Mapping[str, Any]] = {
     "values": {"max_msgs_per_subject": 1, "discard": "new", "allow_direct": True, "allow_rollup_hdrs": True, "deny_delete": True},
     "messages": {},
@@ -90,7 +92,18 @@ async def ensure_stream(connection: NatsConnection, site: Site, kind: str) -> No
             "storage": "file",
             "num_replicas": count_replicas(site, connection.options),
         }
-        await connection.api(f"STREAM.CREATE.{name}", {**config, **STREAM_KINDS[kind]})
+        await create_stream(connection, {**config, **STREAM_KINDS[kind]})
+
+
+async def create_stream(connection: NatsConnection, config: Mapping[str, Any]) -> None:
+    """Create a stream that remembers a message's id for as long as a second copy can arrive, unless the server limits that time."""
+    verb = f"STREAM.CREATE.{config['name']}"
+    try:
+        await connection.api(verb, {**config, "duplicate_window": DUPLICATE_WINDOW_S * NS_PER_S})
+    except Refused as error:
+        if error.code != INVALID_CONFIG:
+            raise
+        await connection.api(verb, config)
 
 
 async def list_streams(connection: NatsConnection) -> list[dict[str, Any]]:

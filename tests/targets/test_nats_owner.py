@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.harness.core.errors import Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Survey
-from splitbrain.targets.nats import preflight
+from splitbrain.targets.nats import preflight, streams
 from splitbrain.targets.nats.connection import NatsConnection
 from testkit.owner import beside_owner
 from testkit.servers import find_free_port, make_folder, serve, write_file
@@ -153,5 +153,18 @@ async def test_a_message_that_is_delivered_twice_is_stored_once():
             with pytest.raises(Indefinite):
                 await connection.publish("s", "other")
             assert (await connection.api("STREAM.INFO.S"))["state"]["messages"] == 3
+        finally:
+            await connection.close()
+
+
+@pytest.mark.parametrize(("limits", "window_s"), [({}, 1200), ({"duplicate_window": "1m"}, 60)], ids=["no limit", "limited"])
+async def test_ids_outlast_a_partition_unless_the_server_limits_that(limits, window_s):
+    with run_server(jetstream={"limits": limits}) as address:
+        host, port = address.split(":")
+        connection = await NatsConnection((host, int(port)), {}, 30).open()
+        try:
+            for kind, settings in streams.STREAM_KINDS.items():
+                await streams.create_stream(connection, {"name": kind, **settings})
+                assert (await connection.api(f"STREAM.INFO.{kind}"))["config"]["duplicate_window"] == window_s * 10**9
         finally:
             await connection.close()
