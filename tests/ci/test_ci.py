@@ -126,11 +126,14 @@ def test_share_repeats_the_quick_tests_that_could_use_a_package(tmp_path):
         "skips": "FIRST and pytest.skip()",
         "starts": "subprocess.run(['true'])",
         "searches": "shutil.which('no-such-server')",
+        "child_computes": "os.waitpid(os.fork() or os._exit(0), 0)",
+        "child_starts": "os.waitpid(os.fork() or os.execlp('true', 'true'), 0)",
+        "child_searches": "os.waitpid(os.fork() or shutil.which('no-such-server') or os._exit(0), 0)",
     }
-    write_suite(tmp_path, "import shutil, subprocess\n" + "".join(f"def test_{name}(): {body}\n" for name, body in bodies.items()))
+    write_suite(tmp_path, "import os, shutil, subprocess\n" + "".join(f"def test_{name}(): {body}\n" for name, body in bodies.items()))
     commit_suite(tmp_path)
     assert run_pytest(tmp_path, "--note-settled", "-p", "xdist.plugin", "-n1", "--dist=loadgroup").returncode == 0
-    assert list_passed(tmp_path, "--share=0.001", "--unsettled") == ["skips", "starts", "searches"]
+    assert list_passed(tmp_path, "--share=0.001", "--unsettled") == ["skips", "starts", "searches", "child_starts", "child_searches"]
 
 
 @pytest.mark.smoke
