@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping
+from functools import cache
 from pathlib import Path, PurePosixPath
 
 from tests.ci.durations import strip_parameters
@@ -68,6 +69,7 @@ def find_tests(source: str, table: Table) -> list[str]:
     return sorted(totals, key=lambda nodeid: -totals[nodeid])[:TESTS_PER_FILE]
 
 
+@cache  # find_tests asks for every row of the table
 def get_folder(source: str) -> str:
     return str(PurePosixPath(source).parent)
 

@@ -27,6 +27,7 @@ SLOW_MARKERS = ("slow", "long", "smoke", "kubernetes")
 OUT_OF_TIME = "out of time"
 STARTED = pytest.StashKey[float]()
 CASE = pytest.StashKey[selection.Case]()
+COLLECTED = pytest.StashKey[list[selection.Case]]()  # before any is deselected
 
 
 def pytest_addoption(parser):
@@ -139,6 +140,7 @@ class Runner:
     @pytest.hookimpl(tryfirst=True)
     def pytest_collection_modifyitems(self, items):
         self.cases = describe_cases(items, self.config.rootpath)
+        self.config.stash[COLLECTED] = list(self.cases.values())
         cases = Counter(strip_parameters(item.nodeid) for item in items)
         for item in items:
             item.user_properties += [("id", item.nodeid), ("cluster", is_cluster(item))]  # xdist may change the id

@@ -13,7 +13,7 @@ import pytest
 
 from tests.ci import executed, selection, tracing
 from tests.ci.durations import PARTS, Row, read_durations, store_durations, strip_parameters
-from tests.ci.plugin import resolve_changed
+from tests.ci.plugin import COLLECTED, resolve_changed
 from tests.ci.selection import PERIOD_S, SUBJECTS, TOP, Case, choose_cases, count_periods, find_related, read_history, select_shard
 
 REQUIRED_LIMIT_S = 6 * 60  # for the tests that run even if the time is up
@@ -175,8 +175,11 @@ def test_a_call_is_traced_but_an_import_is_not(tmp_path):
 
 
 @pytest.fixture(scope="module")
-def real_cases(tmp_path_factory):
-    """Every case of the real suite."""
+def real_cases(pytestconfig, tmp_path_factory):
+    """Every case of the real suite. Another process collects them, unless this one has done so."""
+    is_narrowed = any(pytestconfig.getoption(name, None) for name in ("retry", "lf", "ignore", "ignore_glob"))
+    if pytestconfig.args_source is pytest.Config.ArgsSource.TESTPATHS and not is_narrowed:
+        return pytestconfig.stash[COLLECTED]
     out = tmp_path_factory.mktemp("cases") / "cases.json"
     code = """if True:
         import json, sys, pytest
