@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 DOCS = Path(__file__).parents[2] / "docs"
-BLOCK = re.compile(r"(?:([^\n]*)\n\n)?^```(\w*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
+BLOCK = re.compile(r"^(?:([^\n]*)\n\n)?```(\w*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 FILE = re.compile(r"(?:[Ss]ave this as|this is) `([^`]+)`[^`]*:$")
 EXPECTED = re.compile(r"(valid|invalid|unknown)\b|exit code (\d+)", re.IGNORECASE)
 VERDICT_CODES = {"VALID": 0, "INVALID": 1, "UNKNOWN": 2}
