@@ -78,10 +78,15 @@ def open_project(case: Case) -> Iterator[str]:
         run_checked([*compose, "down", "-v", "-t", "1", "--rmi", "local"], case.folder, environment)
 
 
+@cache
+def _parse_findings(text: str) -> dict[str, Any]:
+    return tomllib.loads(text)
+
+
 def judge_finding(folder: Path, name: str) -> tuple[str, dict[str, Any]]:
     """Return the first entry of an application's findings.toml that lists a finding's kind, routes and one of its tables, with its key."""
     file = folder / "findings.toml"
-    for key, entry in tomllib.loads(file.read_text()).items() if file.is_file() else ():
+    for key, entry in _parse_findings(file.read_text()).items() if file.is_file() else ():
         for kind, table, routes in (re.split(": | in ", each, maxsplit=2) for each in entry["findings"]):
             if name.startswith(f"{kind}: ") and name.endswith(f" in {routes}") and table in name.removesuffix(routes):
                 return key, entry
