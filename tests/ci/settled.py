@@ -12,6 +12,7 @@ import mmap
 import os
 import shutil
 import sys
+from functools import partial
 
 import pytest
 
@@ -27,7 +28,7 @@ class SettledRecorder:
         self.engine_socket = os.environ.get("DOCKER_HOST", "").removeprefix("unix://")
         self.has_used_machine = mmap.mmap(-1, 1)  # one byte, shared with forked children
         self.seen, self.unsettled = set(), set()
-        sys.addaudithook(self._watch_event)
+        sys.addaudithook(partial(self._watch_event))  # even id() calls it, and a bound method would take twice as long
         self.which, shutil.which = shutil.which, self._watch_which  # it has no audit event
 
     def _watch_event(self, event, arguments):
