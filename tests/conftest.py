@@ -8,6 +8,7 @@ a file or a test runs all of it.
 """
 
 import atexit
+import gc
 import os
 import shutil
 import tempfile
@@ -26,6 +27,17 @@ os.environ["XDG_STATE_HOME"] = _state = tempfile.mkdtemp(prefix="splitbrain-stat
 atexit.register(shutil.rmtree, _state, ignore_errors=True)
 # A test of array code must not pass on the plain path because a kernel was missing.
 os.environ["SPLITBRAIN_KERNELS"] = "compile"
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Collect garbage rarely while the tests are collected. They are nearly a million objects, and one search of them takes a second."""
+    thresholds = gc.get_threshold()
+    gc.set_threshold(100_000, 50, 1000)
+    try:
+        return (yield)
+    finally:
+        gc.set_threshold(*thresholds)
 
 
 @pytest.fixture(autouse=True)
