@@ -202,7 +202,6 @@ def test_every_source_folder_selects_an_end_to_end_test_that_executes_it(real_ca
     assert not untested, "write an end-to-end test of these folders, and run `./dev test FILE --note-executed`"
 
 
-@pytest.mark.smoke
 def test_the_stored_durations_are_those_of_existing_tests(real_cases):
     names = {name for case in real_cases for name in (case.id, strip_parameters(case.id))}
     stale = sorted(read_durations().keys() - names)
