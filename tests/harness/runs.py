@@ -33,7 +33,8 @@ def start_command(*arguments, env=None):
 
 def find_only_run(store):
     """Return the folder of the only run in a store."""
-    (found,) = [path for path in Path(store).iterdir() if not path.is_symlink()]
+    # The link that becomes `latest` may be renamed after the listing, and is then neither a link nor a folder.
+    (found,) = [path for path in Path(store).iterdir() if not path.is_symlink() and path.is_dir()]
     return found
 
 
