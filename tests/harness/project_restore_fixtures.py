@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+from collections import defaultdict
 from types import SimpleNamespace
 from unittest.mock import MagicMock, create_autospec
 
@@ -69,6 +70,7 @@ def shop(docker, monkeypatch):
         part.finish.return_value, part.is_erased.return_value, part.describe.return_value = [], False, [name]
         part.explain_no_copy.return_value = ""
     parts.files.tree, parts.files.notes = build_tree(), ["logs are not restored"]
+    parts.files.initial_changes = defaultdict(dict)
     parts.sqlite.configure_mock(stores={"0/a.db": MagicMock(service="SQLite")}, left_out={"0/b.db": "it is large"})
     parts.sqlite.describe.return_value = ["sqlite"]
     docker.parts, docker.target, docker.open_database = parts, "postgres", MagicMock(return_value=parts.db)

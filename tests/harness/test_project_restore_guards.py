@@ -348,7 +348,9 @@ def test_an_sqlite_database_that_is_not_observed_is_named(docker, observed, left
     docker.add("web-1", volume("data", "/data"), env=env)
     docker.add("worker")
     docker.changes["web-1"] = {written: ADDED} if written else {}
-    unseen = sqlite.explain_unobserved(docker.open(), build_tree(), SimpleNamespace(stores=observed, left_out=left_out))
+    project = docker.open()
+    changes = {name: list_changes(project, name) for name in project.ids}
+    unseen = sqlite.explain_unobserved(project, build_tree(), SimpleNamespace(stores=observed, left_out=left_out), changes)
     assert {service: each.reason for service, each in unseen.items()} == ({"web": f"web keeps data in {place}"} if place else {})
     assert all(each.hint for each in unseen.values())
 

@@ -43,6 +43,7 @@ class FilesState:
         self._tree = Tree(helper)
         self._stack = contextlib.ExitStack()
         self.notes = list(notes)
+        self.initial_changes: dict[str, dict[str, int]] = {}  # `list_changes` by container; it takes Docker seconds to list them
         self._list_left = list_left
         self._stack.callback(self._tree.close)
         self._roots = helper.roots
@@ -254,7 +255,9 @@ def open_state(project: Project) -> FilesState:
                 left.append(f"changes to {count} outside the restored folders of {service} remain, such as {path}; {hint}")
         return left
 
-    return FilesState(Helper(project, roots), list_unrestored(project, changes, roots), list_left, project)
+    state = FilesState(Helper(project, roots), list_unrestored(project, changes, roots), list_left, project)
+    state.initial_changes = changes
+    return state
 
 
 def recover(project: Project, folder: Path) -> FilesRecovery:

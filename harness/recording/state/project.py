@@ -79,7 +79,7 @@ class ProjectState:
                 files = self._parts[Part(FILES)] = import_kind(FILES).open_state(self._project)
                 self.notes = files.notes
                 self.unrestored |= {application.get_service(name): clause for name, clause in self._project.unrecognized.items()}
-                self._open_sqlite(files.tree)
+                self._open_sqlite(files.tree, files.initial_changes)
             self._halt.choose_containers()
         except BaseException:
             self.close()
@@ -190,7 +190,7 @@ class ProjectState:
         store: Store = state
         return store
 
-    def _open_sqlite(self, tree: Tree) -> None:
+    def _open_sqlite(self, tree: Tree, changes: dict[str, dict[str, int]]) -> None:
         """Observe the SQLite databases among the files, and note those that cannot be."""
         project = self._project
         application = self._application
@@ -202,7 +202,7 @@ class ProjectState:
             self.opened.stores.append(store)
             application.embedded_stores[store.service] = set(map(application.get_service, list_users(project, tree, key)))
             application.add_limit(f"{tree.name(key)} is SQLite, {WEAKER}")
-        for service, unseen in explain_unobserved(project, tree, self._sqlite).items():
+        for service, unseen in explain_unobserved(project, tree, self._sqlite, changes).items():
             self.opened.unseen.setdefault(service, unseen)
             self.unrestored.setdefault(service, unseen.reason)
             application.add_limit(f"to have the SQLite data of {service} tested, {unseen.hint}")

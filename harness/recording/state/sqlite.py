@@ -10,13 +10,13 @@ import contextlib
 import posixpath
 import sqlite3
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 
 from splitbrain.harness.recording.state import sqlite_agent
 from splitbrain.harness.recording.state.files_agent import FILE, Message
 from splitbrain.harness.recording.state.files_helper import Channel, Helper
-from splitbrain.harness.recording.state.files_roots import is_used_by, list_changes, list_servers
+from splitbrain.harness.recording.state.files_roots import is_used_by, list_servers
 from splitbrain.harness.recording.state.files_tree import Tree
 from splitbrain.harness.recording.state.ownership import MOUNT_OPTION, Project
 from splitbrain.harness.recording.state.restorable import RestoreError
@@ -153,8 +153,8 @@ def list_users(project: Project, tree: Tree, key: str) -> list[str]:
     return [name for name in project.ids if name not in servers and is_used_by(project, root, name)]
 
 
-def explain_unobserved(project: Project, tree: Tree, state: SqliteState) -> dict[str, Unseen]:
-    """Return service -> why an SQLite database that it seems to use is not observed."""
+def explain_unobserved(project: Project, tree: Tree, state: SqliteState, changes: dict[str, dict[str, int]]) -> dict[str, Unseen]:
+    """Return service -> why an SQLite database that it seems to use is not observed. `changes` is as for `choose_roots`."""
     application = project.application
     unseen: dict[str, Unseen] = {}
     for key, why in state.left_out.items():
@@ -164,18 +164,18 @@ def explain_unobserved(project: Project, tree: Tree, state: SqliteState) -> dict
     for name in sorted(project.ids.keys() - list_servers(project)):
         service = application.get_service(name)
         found = [key for key in (*state.stores, *state.left_out) if name in list_users(project, tree, key)]
-        if place := _find_other_database(project, name, found):
+        if place := _find_other_database(project, name, found, changes[name]):
             problem = f"{service} keeps data in {place}, which is not observed"
             hint = f"create it before the run, in a volume or in a folder that is named with {MOUNT_OPTION} {service}:/FOLDER"
             unseen.setdefault(service, Unseen(problem, hint))
     return unseen
 
 
-def _find_other_database(project: Project, container: str, found: Sequence[str]) -> str:
+def _find_other_database(project: Project, container: str, found: Sequence[str], changed_paths: Iterable[str]) -> str:
     """Return a phrase for a database of a container that is not among the keys that were found, or ""."""
     application = project.application
     names = set(map(posixpath.basename, found))
-    written = (path for path in list_changes(project, container) if path.endswith(SUFFIXES))
+    written = (path for path in changed_paths if path.endswith(SUFFIXES))
     for path in (*application.sqlite_files.get(container, ()), *written):
         if posixpath.basename(path) not in names:
             return f"the SQLite file {path}"
