@@ -1,6 +1,5 @@
 """The Raft server of testkit/consensus, with a command that returns its status. It takes the same arguments."""
 
-import importlib
 import json
 import os
 import sys
@@ -10,7 +9,7 @@ if __name__ == "__main__":
     sys.path[0] = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))  # makes `testkit` a package
 
 from testkit.consensus.core import succeed
-from testkit.consensus.server import Server
+from testkit.consensus.server import Server, main
 
 
 class StatusServer(Server):
@@ -37,7 +36,4 @@ class StatusServer(Server):
 
 
 if __name__ == "__main__":
-    core, name, listen, folder, *members = sys.argv[1:]
-    module, _, class_name = core.partition(":")
-    addresses = dict(member.split("=") for member in members)
-    StatusServer(getattr(importlib.import_module(module), class_name), name, listen, folder, addresses).serve()
+    main(*sys.argv[1:], server_class=StatusServer)
