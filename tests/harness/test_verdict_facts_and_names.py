@@ -111,13 +111,14 @@ def test_a_fact_is_a_moved_time_only_if_all_its_values_are(values, expected):
         (UPDATED, "*", "changed"),
         (SET, "*", "set"),
         (SET._replace(column=DISTINCT + "c"), "**", "2 different values"),
-        (UPDATED, [2, -0.5, "paid", "moved by 3 s"], "+2, -0.5, = paid, moved by 3 s"),
-        (SET, [1, 2, 3, 4, 5], "= 1, = 2, = 3, = 4, …"),
+        (UPDATED, [2, -0.5, "paid", "moved by 3 s"], "in 4 rows: +2, -0.5, paid, moved by 3 s"),
+        (SET, [1, 2, 3, 4, 5], "in 5 rows: 1, 2, 3, 4, …"),
+        (SET, ["*", 2], "in 2 rows: some value, 2"),
         (SET, ["x" * 58], "= " + "x" * 58),
         (SET, ["x" * 59], "= " + "x" * 57 + "…"),
-        (SET, [STAND_IN, -STAND_IN], "= <number 2>, -<number 2>"),
+        (SET, [STAND_IN, -STAND_IN], "in 2 rows: <number 2>, -<number 2>"),
         (UPDATED, [STAND_IN], "+<number 2>"),
-        (SET, [10**20, 1e21], f"= {10**20}, = 1e+21"),
+        (SET, [10**20, 1e21], f"in 2 rows: {10**20}, 1e+21"),
     ],
 )
 def test_how_a_fact_is_shown(place, values, text):
@@ -125,19 +126,19 @@ def test_how_a_fact_is_shown(place, values, text):
 
 
 def test_rows_are_named_only_if_a_fact_has_several():
-    assert format_fact(UPDATED, [("ann", 1), ("ann", 2)]) == "+1, +2"
-    assert format_fact(UPDATED, [("", 1), ("ann", 2)]) == "+1, +2 (ann)"
+    assert format_fact(UPDATED, [("ann", 1), ("ann", 2)]) == "in 2 rows: +1, +2"
+    assert format_fact(UPDATED, [("", 1), ("ann", 2)]) == "in 2 rows: +1, +2 (ann)"
 
 
 @pytest.mark.parametrize(
     ("one", "other", "texts"),
     [
-        ("abcde", "abcx", ("= d, = e, …", "= x, …")),
-        ("abcx", "abcde", ("= x, …", "= d, = e, …")),
-        ("abcd", "abcx", ("= a, = b, = c, = d", "= a, = b, = c, = x")),
-        ("abcde", "x", ("= a, = b, = c, = d, …", "= x")),
-        ("abcde", "a", ("= a, = b, = c, = d, …", "= a")),
-        ("a", "abcde", ("= a", "= a, = b, = c, = d, …")),
+        ("abcde", "abcx", ("in 5 rows: d, e, …", "in 4 rows: x, …")),
+        ("abcx", "abcde", ("in 4 rows: x, …", "in 5 rows: d, e, …")),
+        ("abcd", "abcx", ("in 4 rows: a, b, c, d", "in 4 rows: a, b, c, x")),
+        ("abcde", "x", ("in 5 rows: a, b, c, d, …", "= x")),
+        ("abcde", "a", ("in 5 rows: a, b, c, d, …", "= a")),
+        ("a", "abcde", ("= a", "in 5 rows: a, b, c, d, …")),
     ],
 )
 def test_of_long_lists_only_the_values_that_differ_are_shown(one, other, texts):

@@ -147,7 +147,7 @@ def measure(place: Place, entries: Sequence[Entry]) -> float:
 
 
 def format_fact(place: Place, entries: Sequence[Entry]) -> str:
-    """Return a fact as it is shown beside its place: `+2`, `+1 row`, `sent 2 times`, `= paid`."""
+    """Return a fact as it is shown beside its place: `+2`, `+1 row`, `sent 2 times`, `= paid`, `in 2 rows: paid, open`."""
     if place.column == REPEATED:
         return format_times(len(entries)) if entries else "never"
     if place.action == "send":
@@ -158,20 +158,19 @@ def format_fact(place: Place, entries: Sequence[Entry]) -> str:
         return "unchanged" if place.action == "update" else "not set"
     if place.column.startswith(DISTINCT):
         return format_count(len(entries), "different value")
-    is_several = len({row for row, _ in entries}) > 1
-    texts = [_format_value(place, value) + (f" ({row})" if row and is_several else "") for row, value in entries[:MAX_SHOWN_VALUES]]
-    if len(entries) > MAX_SHOWN_VALUES:
-        texts.append("…")
-    return shorten(", ".join(texts), MAX_SHOWN_CHARS)
+    if len(entries) == 1:
+        return shorten(_format_value(place, entries[0][1]), MAX_SHOWN_CHARS)
+    return f"in {len(entries)} rows: {_format_values(place, entries)}"
 
 
 def format_both(place: Place, one: Sequence[Entry], other: Sequence[Entry]) -> tuple[str, str]:
     """Return two facts of one place. Of long lists that have values in common, only the others are shown, so that they are not cut off."""
     first, second = Counter(one), Counter(other)
-    is_long = place.column and place.action != "send" and max(len(one), len(other)) > MAX_SHOWN_VALUES
+    lists_values = place.column and place.action != "send" and not place.column.startswith(DISTINCT)
+    is_long = lists_values and max(len(one), len(other)) > MAX_SHOWN_VALUES
     if is_long and first & second and first - second and second - first:
-        one_text, other_text = (format_fact(place, list(each.elements())) + ", …" for each in (first - second, second - first))
-        return one_text, other_text
+        only_one, only_other = (_format_values(place, list(each.elements())) for each in (first - second, second - first))
+        return f"in {len(one)} rows: {only_one}, …", f"in {len(other)} rows: {only_other}, …"
     return format_fact(place, one), format_fact(place, other)
 
 
@@ -179,6 +178,18 @@ def _format_rows(place: Place, count: int) -> str:
     if place.action == "add":
         return "+" + format_count(count, "row") if count else "no row added"
     return "-" + format_count(count, "row") if count else "no row removed"
+
+
+def _format_values(place: Place, entries: Sequence[Entry]) -> str:
+    """Return a list with one item for each row."""
+    has_several_names = len({row for row, _ in entries}) > 1
+    texts = []
+    for row, value in entries[:MAX_SHOWN_VALUES]:
+        text = "some value" if value == ANY else _format_value(place, value).removeprefix("= ")
+        texts.append(f"{text} ({row})" if row and has_several_names else text)
+    if len(entries) > MAX_SHOWN_VALUES:
+        texts.append("…")
+    return shorten(", ".join(texts), MAX_SHOWN_CHARS)
 
 
 def _format_value(place: Place, value: Value) -> str:
