@@ -95,11 +95,6 @@ def list_extremes(value: Any) -> list[Any]:
     return [end for each in alternatives(value) for end in ((each.low, each.high) if isinstance(each, ValueRange) else (each,))]
 
 
-def upper_bound(value: Any) -> Any:
-    """Return the highest value that may be sampled."""
-    return max(list_extremes(value))
-
-
 def _cap_time(time: float | ValueRange, cap_s: float) -> float | ValueRange:
     if isinstance(time, ValueRange):
         return ValueRange(min(time.low, cap_s), min(time.high, cap_s))

@@ -333,8 +333,3 @@ def map_projects(containers: Containers) -> dict[str, str]:
 def resolve_project(text: str, projects: Collection[str]) -> str:
     """Return the project that `--compose TEXT` means, which need not exist."""
     return text if text in projects else _project_name(text)
-
-
-def is_created_by_run(labels: dict[str, str]) -> bool:
-    """Return True if these are the labels of a container that a run created."""
-    return LABEL in labels
