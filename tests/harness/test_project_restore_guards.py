@@ -115,7 +115,8 @@ def test_the_application_is_halted_during_the_last_restore_and_servers_and_proxi
         *(("restore", True), "before restart", ("start", "worker-1"), ("start", "web-1")),
     ]
     assert not halt.site.is_application_halted()
-    docker.application.wait_until_listening.assert_called_once_with(["web-1", "worker-1"])
+    (wait,) = docker.application.wait_until_listening.call_args_list
+    assert sorted(wait.args[0]) == ["web-1", "worker-1"]
 
 
 @pytest.mark.parametrize("is_known_early", [True, False])

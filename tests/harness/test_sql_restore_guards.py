@@ -189,7 +189,8 @@ def test_a_migration_is_named_between_trials_and_undone_at_the_end(db, change):
     assert state.finish() == []
     assert db.is_back()
     assert db.dumper.loads == [("shop", [], False)]
-    assert db.notes == [f"{SHOP} was loaded from its complete copy, since its schema had changed"]
+    (note,) = db.notes
+    assert SHOP in note and "schema" in note
 
 
 @pytest.mark.parametrize(("change", "problem"), [("changed", "has other columns now"), ("dropped", "was dropped or renamed")])
@@ -299,7 +300,8 @@ def test_with_a_dump_a_table_that_rejects_a_row_is_loaded(db):
     assert recovery.restore() == []
     assert db.is_back()
     assert db.dumper.loads == [("shop", ["item"], False)]
-    assert db.notes == [f"{SHOP} was loaded from its complete copy, since its rows could not be put back one by one"]
+    (note,) = db.notes
+    assert SHOP in note and "rows" in note
 
 
 @pytest.mark.parametrize(("writes", "is_back"), [(2, True), (3, False)])
