@@ -11,12 +11,13 @@ from tests.nemeses.docker_marks import DOCKER, TOP
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, pytest.mark.slow, needs_disks]
 
+TIMEOUT_S = 580  # on a fresh machine, the first matrix on Docker builds three images
 REMOTE_CLUSTERS = [pytest.param("docker", marks=DOCKER), pytest.param("ssh", marks=DOCKER)]
 
 
 def run_matrix(*arguments):
     argv = [sys.executable, "-P", "-m", "testkit.nemeses.matrices", *arguments]
-    done = subprocess.run(argv, cwd=TOP, env={**os.environ, "PYTHONPATH": str(TOP)}, capture_output=True, text=True, timeout=280)
+    done = subprocess.run(argv, cwd=TOP, env={**os.environ, "PYTHONPATH": str(TOP)}, capture_output=True, text=True, timeout=TIMEOUT_S)
     rows = done.stdout.splitlines()
     problems = [row for row in rows if '"problem"' in row]
     assert rows and done.returncode == 0, "\n".join([*problems, done.stderr])
