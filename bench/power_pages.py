@@ -200,7 +200,7 @@ def _summarize_controls(rows: Sequence[Row]) -> Iterator[str]:
     losing = [row for row in rows if row["system"] == LOSING_SYSTEM]
     correct = [row for row in rows if row["system"] != LOSING_SYSTEM]
     yield (
-        f"Of {len(correct)} runs on correct systems, {_count(correct, FOUND, OTHER)} were INVALID and {_count(correct, UNKNOWN, ERROR)} "
+        f"Of {len(correct)} runs that should be VALID, {_count(correct, FOUND, OTHER)} ended INVALID and {_count(correct, UNKNOWN, ERROR)} "
         f"undecided. Redis lost writes in {_count_losses(losing)} of {len(losing)} runs."
     )
     unexpected = [row for row in correct if row["outcome"] != VALID] + [row for row in losing if not _count_losses([row])]

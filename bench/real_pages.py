@@ -93,7 +93,7 @@ def format_real_findings() -> Iterator[str]:
 def _summarize_controls(rows: Sequence[Row]) -> str:
     invalid = [row for row in rows if row["outcome"] in INVALID]
     undecided = sum(row["outcome"] in (UNKNOWN, ERROR) for row in rows)
-    text = f"Of {len(rows)} runs on fixed versions and other controls, {len(invalid)} were INVALID and {undecided} undecided."
+    text = f"Of {len(rows)} runs on fixed versions and other controls, {len(invalid)} ended INVALID and {undecided} undecided."
     if invalid:
         false = sum(not {FALSE_ALARM, DOCUMENTED}.isdisjoint(row["findings"].values()) for row in invalid)
         unexplained = sum(set(row["findings"].values()) <= {UNEXPLAINED} for row in invalid)

@@ -38,6 +38,7 @@ EPISODE_CASES = {
 }
 DRILL = ["--via", "haproxy:5432", "--workload", "set", "--time-limit", "45", "--max-outage", "10s"]
 CASES = (*EPISODE_CASES, "drill")
+CURRENT_SIDE = ", after"  # ends the name of a case that measured this checkout
 VERDICTS = {0: "VALID", 1: "INVALID", 2: "UNKNOWN"}
 # No command builds this image alone.
 BUILD_HELPER_IMAGE = """
@@ -117,12 +118,13 @@ def measure_case(case: str, builds: Mapping[str, Build]) -> None:
 
 def _format_row(row: Row) -> tuple[object, ...]:
     episodes = ("-", "-") if row["played"] is None else (len(row["played"]), f"{60 * len(row['played']) / row['wall_s']:.2f}")
-    return row["case"], f"{row['wall_s']:.0f} s", f"{row['settle_s']:.0f} s", *episodes, row["verdict"], row["load"]
+    name = row["case"].removesuffix(CURRENT_SIDE)
+    return name, f"{row['wall_s']:.0f} s", f"{row['settle_s']:.0f} s", *episodes, row["verdict"], row["load"]
 
 
 def format_waits() -> Iterator[str]:
-    """Yield the table of the newest runs."""
-    rows = sorted(read_newest_rows("waits"), key=lambda row: row["case"], reverse=True)
+    """Yield the table of the newest runs, without those of the earlier commit."""
+    rows = [row for row in read_newest_rows("waits") if row["case"].endswith(CURRENT_SIDE)]
     if not rows:
         yield "No run is recorded."
         return
