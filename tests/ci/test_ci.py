@@ -120,20 +120,23 @@ def test_share_begins_a_test_of_its_part_only_if_it_fits(tmp_path):
     assert list_passed(tmp_path) == ["quick"]
 
 
-def test_share_repeats_the_quick_tests_that_could_use_a_package(tmp_path):
+def test_share_repeats_the_quick_tests_that_could_use_a_package(tmp_path, monkeypatch):
+    monkeypatch.setenv("DOCKER_HOST", "unix://no-engine.sock")
     bodies = {
         "computes": "pass",
         "skips": "FIRST and pytest.skip()",
         "starts": "subprocess.run(['true'])",
         "searches": "shutil.which('no-such-server')",
+        "connects": "socket.socket(socket.AF_UNIX).connect_ex('no-engine.sock')",
         "child_computes": "os.waitpid(os.fork() or os._exit(0), 0)",
         "child_starts": "os.waitpid(os.fork() or os.execlp('true', 'true'), 0)",
         "child_searches": "os.waitpid(os.fork() or shutil.which('no-such-server') or os._exit(0), 0)",
     }
-    write_suite(tmp_path, "import os, shutil, subprocess\n" + "".join(f"def test_{name}(): {body}\n" for name, body in bodies.items()))
+    tests = "".join(f"def test_{name}(): {body}\n" for name, body in bodies.items())
+    write_suite(tmp_path, "import os, shutil, socket, subprocess\n" + tests)
     commit_suite(tmp_path)
     assert run_pytest(tmp_path, "--note-settled", "-p", "xdist.plugin", "-n1", "--dist=loadgroup").returncode == 0
-    assert list_passed(tmp_path, "--share=0.001", "--unsettled") == ["skips", "starts", "searches", "child_starts", "child_searches"]
+    assert list_passed(tmp_path, "--share=0.001", "--unsettled") == [name for name in bodies if "computes" not in name]
 
 
 @pytest.mark.smoke
@@ -221,3 +224,25 @@ def test_a_stopped_suite_goes_on_and_reports_all_sessions(tmp_path, options):
     assert re.search(r"no Go here.*\n.*test_skipped", resumed.stdout) and re.search(r"earlier failure.*\n.*test_repaired", resumed.stdout)
     assert run_pytest(tmp_path, *words, "-k", "once").returncode == 0
     assert run_pytest(tmp_path, "--resume=pytest.ini").returncode == pytest.ExitCode.USAGE_ERROR
+
+
+UNFINISHED = """
+@pytest.fixture
+def broken(): raise RuntimeError
+@pytest.fixture
+def interrupted():
+    yield
+    if FIRST: raise KeyboardInterrupt
+def test_set_up(broken): pass
+def test_installed_later(): FIRST and pytest.skip()
+def test_clean_up(interrupted): pass
+"""
+
+
+@pytest.mark.slow
+def test_resume_counts_only_a_test_that_ran_to_its_end(tmp_path):
+    write_suite(tmp_path, UNFINISHED)
+    (tmp_path / "tests/test_module.py").write_text("import pytest\npytest.importorskip('not_installed')")
+    assert "0 passed, 1 failed, 2 skipped, 0 xfailed, 1 not run" in run_pytest(tmp_path, "--resume=progress").stdout
+    assert list_passed(tmp_path, "--resume=progress") == ["installed_later", "clean_up"]
+    assert run_pytest(tmp_path, "--resume=progress", "-k", "misspelt").returncode == pytest.ExitCode.NO_TESTS_COLLECTED
