@@ -58,7 +58,9 @@ class Progress:
                 file.write(b"" if self.worker else b"\n")  # ends a half-written line
         except OSError as error:
             raise pytest.UsageError(f"--resume={path} cannot be written: {error.strerror}") from error
-        self.earlier = {name: record["outcome"] for name, record in find_last_outcomes(read_records(path)).items()}
+        records = read_records(path)
+        self.earlier_count = len(records)
+        self.earlier = {name: record["outcome"] for name, record in find_last_outcomes(records).items()}
 
     def _append(self, record):
         with self.path.open("a") as file:
@@ -96,16 +98,20 @@ class Progress:
             self._append(self.running.pop(name))
 
     def _read_selected(self):
-        return next((record["selected"] for record in reversed(read_records(self.path)) if "selected" in record), [])
+        """Return the tests that this session selected, or None if it ended before that."""
+        records = read_records(self.path)[self.earlier_count :]
+        return next((record["selected"] for record in reversed(records) if "selected" in record), None)
 
     def pytest_sessionfinish(self, session):
         if session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and self._read_selected():  # all have passed earlier
             session.exitstatus = pytest.ExitCode.OK
 
     def pytest_terminal_summary(self, terminalreporter):
+        if (selected := self._read_selected()) is None:
+            return
         records = read_records(self.path)
         last = find_last_outcomes(records)
-        results = {name: last.get(name, {"outcome": NOT_RUN}) for name in self._read_selected()} | self.uncollected
+        results = {name: last.get(name, {"outcome": NOT_RUN}) for name in selected} | self.uncollected
         once_failed = {record["id"] for record in records if record.get("outcome") == "failed"}
         terminalreporter.section(f"all sessions of {self.path}")
         for line in format_results(results, once_failed):
@@ -116,10 +122,11 @@ def format_results(results, once_failed):
     """Yield the tests that did not simply pass, grouped by their reason, and then the counts."""
     groups = defaultdict(list)
     for name, result in results.items():
-        if result["outcome"] == "passed" and name in once_failed:
-            groups["passed after an earlier failure"].append(name)
-        elif result["outcome"] not in ("passed", NOT_RUN):
-            groups[": ".join(filter(None, (result["outcome"], result["reason"])))].append(name)
+        outcome = result["outcome"]
+        if outcome != "failed" and name in once_failed:
+            outcome += " after an earlier failure"
+        if outcome not in ("passed", NOT_RUN):
+            groups[": ".join(filter(None, (outcome, result["reason"])))].append(name)
     for title, names in sorted(groups.items()):
         yield "\n  ".join([f"{title} ({len(names)})", *names])
     for commit, count in Counter(result["commit"] for result in results.values() if "commit" in result).items():

@@ -246,3 +246,18 @@ def test_resume_counts_only_a_test_that_ran_to_its_end(tmp_path):
     assert "0 passed, 1 failed, 2 skipped, 0 xfailed, 1 not run" in run_pytest(tmp_path, "--resume=progress").stdout
     assert list_passed(tmp_path, "--resume=progress") == ["installed_later", "clean_up"]
     assert run_pytest(tmp_path, "--resume=progress", "-k", "misspelt").returncode == pytest.ExitCode.NO_TESTS_COLLECTED
+
+
+@pytest.mark.slow
+def test_resume_shows_a_failure_that_a_skip_followed(tmp_path):
+    write_suite(tmp_path, "def test_it():\n    assert not FIRST\n    pytest.skip('no Docker')")
+    run_pytest(tmp_path, "--resume=progress")
+    assert re.search(r"failure.*no Docker.*\n.*::test_it", run_pytest(tmp_path, "--resume=progress").stdout)
+
+
+@pytest.mark.slow
+def test_resume_gives_no_counts_if_stopped_while_collecting(tmp_path):
+    write_suite(tmp_path, "def test_a(): pass\ndef test_b(): pass\nif not FIRST: raise KeyboardInterrupt")
+    assert "0 not run" in run_pytest(tmp_path, "--resume=progress", "-k", "test_a").stdout
+    stopped = run_pytest(tmp_path, "--resume=progress")
+    assert stopped.returncode == pytest.ExitCode.INTERRUPTED and "0 not run" not in stopped.stdout
