@@ -6,7 +6,6 @@ The plan records the decision as its `load_style`, so that a replay of the recor
 from __future__ import annotations
 
 import inspect
-import tomllib
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -15,6 +14,7 @@ from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.toml_file import load_toml
 
 
 def settle_load_style(plan: Plan) -> None:
@@ -28,9 +28,9 @@ def accepts_loss(plan: Plan) -> bool:
     if plan.max_loss or not plan.schedule:
         return bool(plan.max_loss)
     try:
-        lines = tomllib.loads(find("schedules", "named")(plan.schedule).read_text("utf-8-sig")).get("line", [])
+        lines = load_toml(find("schedules", "named")(plan.schedule)).get("line", [])
         return any("max_loss" in line or "max-loss" in line for line in lines)
-    except (OSError, ValueError, TypeError, RecursionError):  # reading the schedule reports that
+    except (OSError, ValueError, TypeError):  # reading the schedule reports that
         return False
 
 

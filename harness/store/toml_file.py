@@ -32,7 +32,7 @@ def is_too_deep(value: Any) -> bool:
 
 def load_toml(path: Path) -> dict[str, Any]:
     """Return the file's tables. Raise OSError, tomllib.TOMLDecodeError, or UsageError for its encoding, size or depth."""
-    data = normalize_text(path, _read_within_limit(path))
+    data = _read_within_limit(path)
     try:
         tables = None if DEEP_KEY.search(data) else tomllib.loads(data.decode())
     except RecursionError:
@@ -53,6 +53,8 @@ def _read_within_limit(path: Path) -> bytes:
     limit = MAX_MEGABYTES * 1_000_000
     with path.open("rb") as file:
         data = file.read(limit + 1)
+    if len(data) <= limit:
+        data = normalize_text(path, data)  # a compressed file grows
     if len(data) > limit:
         hint = 'check that it is the right file; in a schedule, one line with every = "10s" repeats a fault'
         raise UsageError(f"{path} is larger than {MAX_MEGABYTES} MB, the limit for a TOML file", way_out=hint)

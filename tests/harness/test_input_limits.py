@@ -1,11 +1,14 @@
 """Oversized TOML files and numbers are refused before they cost time or memory."""
 
+import gzip
 import tomllib
 
 import pytest
 
 from splitbrain.harness.core.durations import parse_seconds
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.toml_file import load_toml
 
 
@@ -15,6 +18,14 @@ def test_an_oversized_file_or_key_never_reaches_the_parser(tmp_path, monkeypatch
     (tmp_path / "big.toml").write_text(f"{start}{part * count}a = 1")
     with pytest.raises(UsageError):
         load_toml(tmp_path / "big.toml")
+
+
+@pytest.mark.parametrize("pack", [bytes, gzip.compress], ids=["plain", "compressed"])
+def test_a_run_refuses_an_oversized_schedule_without_parsing_it(tmp_path, monkeypatch, pack):
+    monkeypatch.delattr(tomllib, "loads")
+    (tmp_path / "big.toml").write_bytes(pack(b"#" * 16_000_001))
+    with pytest.raises(UsageError, match="16 MB"):
+        set_up(Plan("quorum_store", schedule=str(tmp_path / "big.toml")))
 
 
 def test_a_value_may_have_many_dots(tmp_path):
