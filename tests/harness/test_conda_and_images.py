@@ -30,6 +30,15 @@ def test_a_package_that_cannot_be_fetched_gets_one_sentence(monkeypatch, tmp_pat
     assert not list(tmp_path.iterdir())
 
 
+def test_making_a_file_executable_changes_the_hash(tmp_path):
+    script = tmp_path / "start"
+    script.write_text("#!/bin/sh")
+    recipe = Recipe(files={"start": script})
+    before = recipe_hash(recipe)
+    script.chmod(0o744)
+    assert recipe_hash(recipe) != before
+
+
 def test_versions_and_images_have_their_own_hashes():
     recipes = [Recipe(), CONSUL, CONSUL._replace(conda=("consul=1.7.2",)), Recipe(image="a:1"), Recipe(image="a:2")]
     assert len(set(map(recipe_hash, recipes))) == len(recipes)

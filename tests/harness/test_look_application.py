@@ -309,3 +309,7 @@ def test_the_equivalent_command_has_the_same_plan(detected, capsys, monkeypatch)
 def test_the_equivalent_command_hides_the_password_of_a_workload_option(value):
     _, word = command.list_other_options({"workload_option": [f"dsn={value}"]}, {"workload_option"})
     assert word.startswith("dsn=") and "hunter2" not in word
+
+
+def test_the_equivalent_command_has_no_ssh_password():
+    assert "hunter2" not in " ".join(command.list_other_options({"ssh_password": "hunter2"}, {"ssh_password"}))

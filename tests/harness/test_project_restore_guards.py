@@ -356,6 +356,14 @@ def test_an_sqlite_database_that_is_not_observed_is_named(docker, observed, left
     assert all(each.hint for each in unseen.values())
 
 
+def test_an_sqlite_file_that_a_container_wrote_outside_the_roots_is_named(shop, monkeypatch):
+    shop.add("worker")
+    shop.changes["worker"] = {"/jobs.sqlite": ADDED}
+    monkeypatch.setattr(files, "FilesState", lambda *_: shop.parts.files)
+    files.open_state(shop.open())
+    assert "/jobs.sqlite" in shop.open_state().opened.unseen["worker"].reason
+
+
 def test_the_user_learns_about_files_and_sqlite_before_agreeing(shop):
     shop.parts.db.explain_no_copy.return_value = "it has no pg_dump"
     state = shop.open_state()

@@ -45,6 +45,11 @@ def test_a_closed_connection_whose_listener_is_gone_makes_no_backend():
     assert trace_backends(tables, OWNERS, {"n2", "n4"}) == ["n2"]
 
 
+def test_an_open_connection_to_a_forwarded_port_makes_a_backend():
+    tables = {"n1": table(1, 80, (41000, 2, 80, "01")), "n2": table(2, 8080)}
+    assert trace_backends(tables, OWNERS, {"n2"}) == ["n2"]
+
+
 @pytest.mark.parametrize("spec", ["one", "all"])
 async def test_selectors_include_backends_but_no_other_service(spec):
     chosen = set()

@@ -215,15 +215,6 @@ def test_python_packages_are_fetched_once_and_importable(index, cache):
         python_packages(Recipe(packages=("a", f"{NAME}==9")), False, said.append, "3.7")
 
 
-def test_making_a_file_executable_changes_the_hash(tmp_path):
-    script = tmp_path / "start"
-    script.write_text("#!/bin/sh")
-    recipe = Recipe(files={"start": script})
-    before = recipe_hash(recipe)
-    script.chmod(0o755)
-    assert recipe_hash(recipe) != before
-
-
 @pytest.mark.parametrize("use", [recipe_hash, lambda recipe: local_programs(recipe, True, print)], ids=["docker", "local"])
 def test_a_missing_file_is_reported(tmp_path, use):
     with pytest.raises(SetupError, match=r"absent\.py"):
