@@ -20,7 +20,7 @@ from .links.receiver_table import InetTable
 from .network.nft import NftError
 from .pods import services
 from .processes import pauses
-from .processes.process import Process, is_halted, namespace, node_processes, read_thread_states
+from .processes.process import Process, is_halted, is_stop_in_effect, namespace, node_processes, read_thread_states
 from .processes.stop_order import sort_children_first
 from .processes.values import process_key
 from .quality.leftovers import heal_links
@@ -103,7 +103,8 @@ def _undo_unclaimed(process: Process, all_claims: list[Claims]) -> list[str]:
     done = []
     key = process_key(process)
     is_traced = "t" in read_thread_states(process.pid).values()
-    if is_halted(process.pid) and not is_traced and not any(claims.other_claimants("stop", key) for claims in all_claims):
+    is_paused = is_stop_in_effect(process.pid) or is_halted(process.pid)
+    if is_paused and not is_traced and not any(claims.other_claimants("stop", key) for claims in all_claims):
         with contextlib.suppress(ProcessLookupError):  # a process that has just exited also counts as halted
             os.kill(process.pid, signal.SIGCONT)
             done.append(f"process {process.pid} was paused")

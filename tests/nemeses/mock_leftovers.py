@@ -29,6 +29,7 @@ def machine(monkeypatch):
         lambda process: process.pid,
     )
     machine.is_halted.return_value, machine.read_thread_states.return_value, machine.vdso.remove_patch.return_value = False, {7: "T"}, False
+    machine.is_stop_in_effect.return_value = False
     machine.vdso.Unpatchable, machine.os.getpid.return_value = LookupError, 1
     machine.namespace = lambda pid, kind: {1: "ours", 6: "ours", 7: "theirs"}.get(pid, "") if kind == "net" else None
 
@@ -44,7 +45,7 @@ def machine(monkeypatch):
 
     machine.Claims = Claims
     names = "BridgeTable InetTable services heal_links volumes legacy_marks cgroups remove_leftover_rules OtherHarnesses node_processes"
-    for name in f"{names} sort_children_first process_key is_halted read_thread_states vdso os namespace Claims".split():
+    for name in f"{names} sort_children_first process_key is_halted is_stop_in_effect read_thread_states vdso os namespace Claims".split():
         monkeypatch.setattr(leftovers, name, getattr(machine, name))
     return machine
 

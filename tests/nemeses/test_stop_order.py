@@ -1,6 +1,7 @@
 """Tests that no parent finds its child stopped, whoever stops and continues them, and that a clock change leaves no process traced."""
 
 import contextlib
+import itertools
 import os
 import signal
 import subprocess
@@ -14,7 +15,7 @@ from splitbrain.nemeses.agent.clock.ptrace import StoppedProcess
 from splitbrain.nemeses.agent.leftovers import undo_effects
 from splitbrain.nemeses.agent.limits import cpu, duty_cycle
 from splitbrain.nemeses.agent.processes.pauses import Pauses
-from splitbrain.nemeses.agent.processes.process import is_stopped, node_processes
+from splitbrain.nemeses.agent.processes.process import is_stopped, node_processes, read_thread_states
 from splitbrain.nemeses.agent.processes.procfs import read_stat
 from splitbrain.nemeses.agent.undo.ledger import Ledger
 from testkit.nemeses.lab import until
@@ -137,3 +138,24 @@ def test_process_in_uninterruptible_sleep_gets_its_fault_and_runs_afterwards(led
             assert pauses.undo("1")["exercised"]
         (tmp_path / "fifo").write_bytes(b"")
         assert process.wait(3) == 0
+
+
+@pytest.mark.parametrize("ended_by", ["agent", "heal without a record", "somebody else"])
+def test_a_thread_that_wakes_up_inside_an_fsync_does_not_end_a_pause(ledger, tmp_path, monkeypatch, ended_by):
+    syncing_states = itertools.chain("D", itertools.repeat("R"))  # its disk answers, and then it waits for a CPU
+
+    def read_with_syncing_thread(pid):
+        states = read_thread_states(pid)
+        return states | {0: next(syncing_states) if "T" in states.values() else "R"}
+
+    monkeypatch.setattr("splitbrain.nemeses.agent.processes.process.read_thread_states", read_with_syncing_thread)
+    monkeypatch.setattr("splitbrain.nemeses.agent.processes.pauses.is_stopped_by_signal", lambda pid: read_stat(pid).state == "T")
+    with run_script(ECHO) as root:
+        family, pauses = Family(root), Pauses(ledger)
+        assert pauses.pause("1", family.places)["in_place"]
+        if ended_by == "somebody else":
+            os.kill(root.pid, signal.SIGCONT)
+        elif ended_by == "heal without a record":
+            undo_effects(ledger.run, [root.pid], str(tmp_path / "lost"))
+        assert pauses.undo("1")["exercised"] == (ended_by == "agent")
+        family.assert_unharmed()

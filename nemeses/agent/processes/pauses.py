@@ -24,6 +24,7 @@ from .process import (
     Process,
     is_halted,
     is_runtime_setup,
+    is_stop_in_effect,
     is_stopped,
     is_stopped_by_signal,
     node_processes,
@@ -111,11 +112,11 @@ class Pauses:
         while True:
             # Each pass stops one more generation, and finds the children that were forked meanwhile.
             is_late = time.monotonic() > deadline
-            are_stopped = [self._stop_generation(place, paused[node], start) for node, place in places.items()]
-            if all(are_stopped) or is_late:
+            are_stopped = {node: self._stop_generation(place, paused[node], start) for node, place in places.items()}
+            if all(are_stopped.values()) or is_late:
                 break
             time.sleep(POLL_INTERVAL_S)
-        results = {node: self._verify(node, processes) for node, processes in paused.items()}
+        results = {node: self._verify(node, processes, are_stopped[node]) for node, processes in paused.items()}
         reasons = [each["why"] for each in results.values() if each.get("why")]
         evidence = {
             "mechanism": "SIGSTOP",
@@ -158,11 +159,12 @@ class Pauses:
                 return busy
             time.sleep(POLL_INTERVAL_S)
 
-    def _verify(self, node: str, processes: set[Process]) -> dict[str, Any]:
+    def _verify(self, node: str, processes: set[Process], were_halted: bool) -> dict[str, Any]:
         alive = sorted(process.pid for process in processes if process.is_alive())
         if not alive:
             return {"pids": [], "in_place": False, "why": f"{node} has no process to pause: its service is down"}
-        still_running = [pid for pid in alive if not is_halted(pid)]
+        is_paused = _remains_halted if were_halted else is_halted
+        still_running = [pid for pid in alive if not is_paused(pid)]
         evidence: dict[str, Any] = {"pids": alive, "in_place": not still_running}
         return (
             {**evidence, "why": f"{node}: process {still_running[0]} is still running {scale_timeout(STOP_TIMEOUT_S):g} s after SIGSTOP"}
@@ -252,10 +254,15 @@ class Pauses:
         return [f"process {process_from_key(key).pid} is paused" for _, key, _ in self._claims.own_claims("stop")]
 
 
+def _remains_halted(pid: int) -> bool:
+    """Return True if a process that was seen halted still runs none of its code. A thread may wake up to finish its system call."""
+    return is_stop_in_effect(pid) or is_halted(pid)
+
+
 def _has_resumed(process: Process) -> bool:
     """Return True if a paused process runs. A thread that is released from a crash point needs a moment to join the stop."""
     deadline = time.monotonic() + scale_timeout(JOIN_TIMEOUT_S)
-    while process.is_alive() and not is_halted(process.pid):
+    while process.is_alive() and not _remains_halted(process.pid):
         if time.monotonic() > deadline:
             return True
         time.sleep(POLL_INTERVAL_S)

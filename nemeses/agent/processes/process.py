@@ -83,6 +83,14 @@ def is_halted(pid: int) -> bool:
     return len(states) == 1 and _is_pending(pid, signal.SIGSTOP)
 
 
+def is_stop_in_effect(pid: int) -> bool:
+    """Return True if the process has a stopped thread or a pending SIGSTOP. SIGCONT ends both at once.
+
+    Unlike `is_halted`, this stays true while a thread runs inside a system call, as between two of the writes that an fsync waits for.
+    """
+    return _is_pending(pid, signal.SIGSTOP) or "T" in read_thread_states(pid).values()
+
+
 def read_thread_states(pid: int) -> dict[int, str]:
     """Return thread id -> its state letter, or {} if the process is gone."""
     try:
