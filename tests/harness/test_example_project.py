@@ -41,7 +41,8 @@ def test_example_test_passes_and_catches_its_bug(project, catch_up):
     assert not find_violations(folder / "junit.xml")
     (case,) = ElementTree.parse(folder / "junit.xml").getroot().iter("testcase")
     if catch_up == "no":
-        assert "are missing from some nodes" in case[0].get("message") and "splitbrain run runs/" in case[0].text
+        assert "missing from" in case[0].get("message")  # which nodes lack writes differs from run to run
+        assert "splitbrain run runs/" in case[0].text
         assert "- INVALID: " in done.stdout
     names = subprocess.run(["docker", "ps", "-a", "--format", "{{.Names}}"], capture_output=True, text=True, check=True).stdout
     assert "guests-" not in names
