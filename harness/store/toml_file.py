@@ -52,9 +52,7 @@ def load_toml(path: Path) -> dict[str, Any]:
 def _read_within_limit(path: Path) -> bytes:
     limit = MAX_MEGABYTES * 1_000_000
     with path.open("rb") as file:
-        data = file.read(limit + 1)
-    if len(data) <= limit:
-        data = normalize_text(path, data)  # a compressed file grows
+        data = normalize_text(path, file.read(limit + 1), limit)
     if len(data) > limit:
         hint = 'check that it is the right file; in a schedule, one line with every = "10s" repeats a fault'
         raise UsageError(f"{path} is larger than {MAX_MEGABYTES} MB, the limit for a TOML file", way_out=hint)

@@ -7,7 +7,9 @@ import pytest
 
 from splitbrain.harness.core.durations import parse_seconds
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.run.default_load import accepts_loss
 from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.store import toml_file
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.toml_file import load_toml
 
@@ -26,6 +28,25 @@ def test_a_run_refuses_an_oversized_schedule_without_parsing_it(tmp_path, monkey
     (tmp_path / "big.toml").write_bytes(pack(b"#" * 16_000_001))
     with pytest.raises(UsageError, match="16 MB"):
         set_up(Plan("quorum_store", schedule=str(tmp_path / "big.toml")))
+
+
+def test_the_search_for_max_loss_leaves_a_syntax_error_to_the_schedule_reader(tmp_path):
+    (tmp_path / "typo.toml").write_text("[[line]")
+    assert not accepts_loss(Plan("quorum_store", schedule=str(tmp_path / "typo.toml")))
+
+
+def test_a_compressed_file_is_not_unpacked_beyond_the_limit(tmp_path):
+    (tmp_path / "big.toml").write_bytes(gzip.compress(b"#" * 1_000_000) * 17 + b"damage that is never reached")
+    with pytest.raises(UsageError, match="16 MB"):
+        load_toml(tmp_path / "big.toml")
+
+
+@pytest.mark.parametrize("pack", [bytes, gzip.compress], ids=["plain", "compressed"])
+def test_the_start_of_an_oversized_file_does_not_pass_as_the_whole(tmp_path, monkeypatch, pack):
+    monkeypatch.setattr(toml_file, "MAX_MEGABYTES", 1)
+    (tmp_path / "big.toml").write_bytes(pack(b"a = 1\r\n" + b"#" * 1_000_000 + b"\r\nb = 2"))  # converting CRLF makes the start fit
+    with pytest.raises(UsageError, match="1 MB"):
+        load_toml(tmp_path / "big.toml")
 
 
 def test_a_value_may_have_many_dots(tmp_path):

@@ -26,12 +26,15 @@ UNPACK_COMMANDS = {"zstd": "zstd -d", "7z": "7z x", "rar": "unrar x"}
 _CORRUPTION_ERRORS = (EOFError, OSError, ValueError, RuntimeError, zlib.error, lzma.LZMAError, zipfile.BadZipFile)
 
 
-def decompress_history(path: Path, data: bytes) -> bytes:
-    """Return the decompressed data. Raise HistoryError if it is damaged, too large, or not supported by this Python."""
+def decompress_history(path: Path, data: bytes, limit: int | None = None) -> bytes:
+    """Return the decompressed data. Raise HistoryError if it is damaged, too large, or not supported by this Python.
+
+    With a `limit`, at most one byte more than that is unpacked.
+    """
     kind = next(kind for magic, kind in MAGIC_BYTES.items() if data.startswith(magic))
     try:
         with _open_compressed(path, BytesIO(data), kind) as file:
-            content = _read_bounded(path, file)
+            content: bytes = _read_bounded(path, file) if limit is None else file.read(limit + 1)
     except _CORRUPTION_ERRORS as error:
         message = f"{path} is compressed ({kind}) and damaged: {error}"
         raise HistoryError(message, way_out="copy it again, or unpack the intact part and use that") from error

@@ -23,12 +23,17 @@ _BOMS = {b"\xff\xfe\0\0": "utf-32", b"\0\0\xfe\xff": "utf-32", b"\xff\xfe": "utf
 _UTF16_WITHOUT_BOM = {"utf-16-le": re.compile(rb"(?:[\t\n\r -~]\0){8}"), "utf-16-be": re.compile(rb"(?:\0[\t\n\r -~]){8}")}
 
 
-def normalize_text(path: Path, data: bytes) -> bytes:
-    """Return a file's text as plain UTF-8, and a binary file unchanged. Raise HistoryError if it cannot be decoded."""
+def normalize_text(path: Path, data: bytes, limit: int | None = None) -> bytes:
+    """Return a file's text as plain UTF-8, and a binary file unchanged. Raise HistoryError if it cannot be decoded.
+
+    Data that exceeds `limit` bytes, packed or unpacked, is not converted. The result then exceeds it too, and the caller must refuse it.
+    """
+    if limit is not None and len(data) > limit:
+        return data
     if _COMPRESSED.match(data) is not None:
         from splitbrain.harness.core.util.decompress import decompress_history  # imports four modules that are needed only here
 
-        return normalize_text(path, decompress_history(path, data))
+        return normalize_text(path, decompress_history(path, data, limit), limit)
     data = _to_utf8(path, data)
     if b"\0" in data[:HEAD_BYTES] or data.startswith(FRESSIAN_MAP):
         return data
