@@ -15,7 +15,7 @@ from splitbrain.nemeses.agent.clock.ptrace import StoppedProcess
 from splitbrain.nemeses.agent.leftovers import undo_effects
 from splitbrain.nemeses.agent.limits import cpu, duty_cycle
 from splitbrain.nemeses.agent.processes.pauses import Pauses
-from splitbrain.nemeses.agent.processes.process import is_stopped, node_processes, read_thread_states
+from splitbrain.nemeses.agent.processes.process import identify_process, is_stopped, node_processes, read_thread_states
 from splitbrain.nemeses.agent.processes.procfs import read_stat
 from splitbrain.nemeses.agent.undo.ledger import Ledger
 from testkit.nemeses.lab import until
@@ -159,3 +159,40 @@ def test_a_thread_that_wakes_up_inside_an_fsync_does_not_end_a_pause(ledger, tmp
             undo_effects(ledger.run, [root.pid], str(tmp_path / "lost"))
         assert pauses.undo("1")["exercised"] == (ended_by == "agent")
         family.assert_unharmed()
+
+
+def test_the_only_thread_does_not_end_a_pause_by_waking_up_inside_an_fsync(ledger, tmp_path, monkeypatch):
+    os.mkfifo(tmp_path / "fifo")
+    with run_script(BLOCK, tmp_path) as process:
+        until(lambda: len(node_processes([process.pid], "")) == 2 and read_stat(process.pid).state == "D", 5)
+        pauses = Pauses(ledger)
+        assert pauses.pause("1", {"n1": {"pids": [process.pid], "netns": ""}})["in_place"]
+        monkeypatch.setattr(
+            "splitbrain.nemeses.agent.processes.process.read_thread_states",
+            lambda pid: {pid: "R"} if pid == process.pid else read_thread_states(pid),
+        )
+        assert pauses.undo("1")["exercised"]
+
+
+def test_a_pending_signal_is_no_pause_while_other_threads_run(ledger, tmp_path, monkeypatch):
+    monkeypatch.setattr("splitbrain.nemeses.agent.processes.pauses.STOP_TIMEOUT_S", 0.1)
+    os.mkfifo(tmp_path / "fifo")
+    with run_script(THREADS + BLOCK, tmp_path) as process:
+        until(lambda: len(node_processes([process.pid], "")) == 2 and sorted(read_thread_states(process.pid).values()) == [*"DSSS"], 5)
+        # Its child would be enough to fail the pause.
+        monkeypatch.setattr("splitbrain.nemeses.agent.processes.pauses.node_processes", lambda *_: [identify_process(process.pid)])
+        os.kill(process.pid, signal.SIGSTOP)  # Linux leaves it to the main thread, and drops any further one
+        pauses = Pauses(ledger)
+        evidence = pauses.pause("1", {"n1": {"pids": [process.pid], "netns": ""}})
+        are_others_stopped = "S" not in read_thread_states(process.pid).values()
+        assert evidence["in_place"] == are_others_stopped
+        pauses.undo("1")
+
+
+def test_a_clock_change_does_not_end_a_pause(ledger):
+    with run_script(ECHO) as root:
+        family, pauses = Family(root), Pauses(ledger)
+        assert pauses.pause("1", family.places)["in_place"]
+        with StoppedProcess(root.pid):
+            pauses.tick()
+        assert pauses.undo("1")["exercised"]
