@@ -400,3 +400,9 @@ def test_which_columns_are_named_like_bookkeeping(column, if_added, if_updated):
 )
 def test_a_call_only_asks_if_its_last_segment_begins_with_such_a_word(name, expected):
     assert roles.is_side_call(name) is expected
+
+
+def test_a_count_of_different_values_is_not_shown_as_a_list_of_rows():
+    place = SET._replace(column=DISTINCT + "c")
+    one, other = ([(row, "*") for row in rows] for rows in ("abcde", "abcx"))
+    assert format_both(place, one, other) == (format_fact(place, one), format_fact(place, other))
