@@ -2,11 +2,13 @@
 
 import gzip
 import tomllib
+import tracemalloc
 
 import pytest
 
 from splitbrain.harness.core.durations import parse_seconds
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.util.text_encoding import normalize_text
 from splitbrain.harness.run.default_load import accepts_loss
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store import toml_file
@@ -47,6 +49,18 @@ def test_the_start_of_an_oversized_file_does_not_pass_as_the_whole(tmp_path, mon
     (tmp_path / "big.toml").write_bytes(pack(b"a = 1\r\n" + b"#" * 1_000_000 + b"\r\nb = 2"))  # converting CRLF makes the start fit
     with pytest.raises(UsageError, match="1 MB"):
         load_toml(tmp_path / "big.toml")
+
+
+def test_many_comments_need_little_memory(tmp_path):
+    text = b"# \n" * 50_000 + b"[[line]]\n"
+    tracemalloc.start()
+    try:
+        normalized = normalize_text(tmp_path / "comments.toml", text)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert normalized == b"\n" * 50_000 + b"[[line]]\n"
+    assert peak_bytes < 20 * len(text)
 
 
 def test_a_value_may_have_many_dots(tmp_path):

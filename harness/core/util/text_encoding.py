@@ -15,7 +15,8 @@ from splitbrain.harness.core.errors import HistoryError
 
 HEAD_BYTES = 64  # binary files have a zero within this many bytes
 FENCE = b"```"
-_COMMENTS = re.compile(rb"(?:\s*(?://|# )[^\n]*\n)+(?=\s*(?:[\[{]|#\S))")
+_COMMENT = re.compile(rb"\s*(?://|# )[^\n]*\n")
+_START_OF_DATA = re.compile(rb"\s*(?:[\[{]|#\S)")
 FRESSIAN_MAP = b"\xc0"  # never valid in UTF-8; starts a Fressian map
 UTF8_BOM = b"\xef\xbb\xbf"
 _COMPRESSED = re.compile(rb"\x1f\x8b|BZh\d|\xfd7zXZ|\x28\xb5\x2f\xfd|PK[\x03\x05]|7z\xbc\xaf|Rar!")
@@ -45,18 +46,26 @@ def normalize_text(path: Path, data: bytes, limit: int | None = None) -> bytes:
         data = data.replace(b"\r\n", b"\n")
     elif first_newline < 0 and b"\r" in data:
         data = data.replace(b"\r", b"\n")
-    return _strip_fence_and_comments(data) if data.startswith(FENCE) or _COMMENTS.match(data) else data
+    return _strip_comments(_strip_fence(data))
 
 
-def _strip_fence_and_comments(data: bytes) -> bytes:
-    """Remove a Markdown code fence around the text, and comments above JSON, preserving line numbers."""
+def _strip_fence(data: bytes) -> bytes:
+    """Remove a Markdown code fence around the text, preserving line numbers."""
+    if not data.startswith(FENCE):
+        return data
     lines = data.split(b"\n")
-    if data.startswith(FENCE):
-        end = next((i for i, line in enumerate(lines[1:], 1) if line.strip() == FENCE), len(lines))
-        lines = [b"", *lines[1:end], b""]
-    text = b"\n".join(lines)
-    comments = _COMMENTS.match(text)
-    return text if comments is None else b"\n" * comments[0].count(b"\n") + text[comments.end() :]
+    end = next((i for i, line in enumerate(lines[1:], 1) if line.strip() == FENCE), len(lines))
+    return b"\n".join([b"", *lines[1:end], b""])
+
+
+def _strip_comments(data: bytes) -> bytes:
+    """Remove the comments above JSON, preserving line numbers."""
+    end = 0
+    while comment := _COMMENT.match(data, end):  # a repeated group in the pattern would need memory for each line
+        end = comment.end()
+    if not end or not _START_OF_DATA.match(data, end):
+        return data
+    return b"\n" * data.count(b"\n", 0, end) + data[end:]
 
 
 def _to_utf8(path: Path, data: bytes) -> bytes:
