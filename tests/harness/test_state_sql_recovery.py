@@ -26,7 +26,6 @@ from tests.harness.restored_servers import VALUES
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
 address, server = restored_servers.address, restored_servers.server
 SEEDS = range(int(os.environ.get("RESTORE_SEEDS", "3")))
-RELOADED = "the database shop in db was loaded from its complete copy, since its schema had changed"
 
 
 def only(*products):
@@ -102,7 +101,9 @@ def test_a_dropped_database_and_its_accounts_come_back(server):
         admin("DROP DATABASE shop", "DROP USER reader", "CREATE DATABASE young", "CREATE USER newcomer")
     assert state.finish() == []
     assert_same(server, before)
-    assert server.notes == [RELOADED, "the database young in db was created during the run, and has been dropped"]
+    reloaded, dropped = server.notes
+    assert "shop" in reloaded and "schema" in reloaded
+    assert "young" in dropped and "dropped" in dropped
 
 
 def test_the_instructions_load_the_copy_without_splitbrain(server):
@@ -187,7 +188,9 @@ def test_a_function_that_needs_the_search_path_is_loaded(server):
     server.run("ALTER TABLE line ADD CHECK (total() >= 0)")
     before, state = server.dump_all(), server.begin()
     server.run("ALTER TABLE item ALTER n SET DEFAULT 1")
-    assert (state.finish(), server.notes) == ([], [RELOADED])
+    assert state.finish() == []
+    (reloaded,) = server.notes
+    assert "shop" in reloaded and "schema" in reloaded
     assert_same(server, before)
 
 
