@@ -71,7 +71,7 @@ def shop(docker, monkeypatch):
         part.explain_no_copy.return_value = ""
     parts.files.tree, parts.files.notes = build_tree(), ["logs are not restored"]
     parts.files.initial_changes = defaultdict(dict)
-    parts.sqlite.configure_mock(stores={"0/a.db": MagicMock(service="SQLite")}, left_out={"0/b.db": "it is large"})
+    parts.sqlite.configure_mock(stores={"0/a.db": MagicMock(service="SQLite")}, left_out={"0/b.db": ("it is large", "shrink it")})
     parts.sqlite.describe.return_value = ["sqlite"]
     docker.parts, docker.target, docker.open_database = parts, "postgres", MagicMock(return_value=parts.db)
     kinds = {"files": SimpleNamespace(open_state=lambda owner: parts.files), "postgres": SimpleNamespace(open_state=docker.open_database)}

@@ -340,7 +340,7 @@ def test_the_folder_in_which_a_known_server_writes_is_left_alone(docker):
     ("observed", "left_out", "written", "env", "place"),
     [
         (["0/a.sqlite3"], {}, "/data/a.sqlite3", {"DB": "sqlite:///a"}, ""),
-        ([], {"0/a.db": "it is large"}, "", {}, "the SQLite file data/0/a.db, which is not observed, since it is large"),
+        ([], {"0/a.db": ("it is large", "shrink it")}, "", {}, "the SQLite file data/0/a.db, which is not observed, since it is large"),
         (["0/a.sqlite3"], {}, "/b.sqlite", {}, "the SQLite file /b.sqlite, which is not observed"),
         ([], {}, "/b.txt", {"DB": "sqlite:///a"}, "SQLite (DB), which is not observed"),
     ],
@@ -373,7 +373,7 @@ def test_the_user_learns_about_files_and_sqlite_before_agreeing(shop):
     reason = "web keeps data in the SQLite file data/0/b.db, which is not observed, since it is large"
     assert (state.unrestored, state.opened.unseen) == (
         {"web": reason},
-        {"web": Unseen(reason, "test with less data, or with PostgreSQL or MySQL")},
+        {"web": Unseen(reason, "shrink it")},
     )
     assert shop.application.embedded_stores == {"SQLite": {"web"}} and state.opened.stores[1].service == "SQLite"
     weaker, advice = (limit.args[0] for limit in shop.application.add_limit.mock_calls)

@@ -83,14 +83,16 @@ def test_at_most_eight_databases_of_64_mib_are_adopted(agent):
     for number in range(10):
         agent.add(f"0/{number}", (64 << 20) + (512 if number == 0 else 0))
     state = agent.open_state()
-    assert state.left_out == {"0/0": "it has more than 64 MiB", "0/9": "only 8 SQLite files are"}
+    assert list(state.left_out) == ["0/0", "0/9"]
+    assert "64 MiB" in state.left_out["0/0"].why and "8 SQLite files" in state.left_out["0/9"].why
     assert agent.left_to_sqlite == list(state.stores) == [f"0/{number}" for number in range(1, 9)]
 
 
 def test_an_old_sqlite_adopts_nothing_and_ends_the_agent(agent, monkeypatch):
     monkeypatch.setattr(sqlite, "sqlite3", SimpleNamespace(Connection=object, sqlite_version="3.31"))
     agent.add("0/a")
-    assert agent.open_state().left_out == {"0/a": "this Python has SQLite 3.31, and 3.36 is needed"}
+    why, hint = agent.open_state().left_out["0/a"]
+    assert "3.31" in why and "Python" in hint
     assert agent.steps == ["connect", "disconnect", "close"]
 
 

@@ -189,4 +189,5 @@ def test_a_database_that_cannot_be_read_is_named_beforehand(tmp_path):
     with contextlib.closing(sqlite3.connect(tmp_path / "a.db")) as connection:
         connection.executescript("CREATE TABLE t (a); PRAGMA writable_schema = ON; UPDATE sqlite_master SET sql = sql || ' FUTURE'")
     with open_state(tmp_path) as state:
-        assert not state.stores and "malformed" in state.left_out["0/a.db"]
+        assert not state.stores and "malformed" in state.left_out["0/a.db"].why
+        assert "less data" not in state.left_out["0/a.db"].hint

@@ -437,3 +437,12 @@ def test_a_shard_is_empty_only_if_all_its_work_is_elsewhere(fields):
 )
 def test_a_scope_and_a_shard_say_what_they_leave_out(asked, limits):
     assert scope.describe_limits(asked) == limits
+
+
+@pytest.mark.parametrize("is_only_cause", [True, False])
+def test_an_unobserved_database_is_in_the_headline_if_it_explains_every_untested_request(is_only_cause):
+    unseen = "api keeps data in the SQLite file a.db, which is not observed"
+    groups = [RequestGroup("POST /a", 2, unseen), RequestGroup("POST /b", 1, unseen if is_only_cause else "its replay failed")]
+    (reason,) = list_gaps(*USUAL, RIGHT, routes=ROUTES, recorded=Recorded(groups), unseen=[unseen])
+    assert reason.code == "not-tested"
+    assert ("a.db" in reason.headline) == is_only_cause

@@ -191,8 +191,11 @@ def _explain_too_little_tested(log: TrialLog) -> Reason | None:
     count = sum(group.count for group in untested)
     tolerated = 0 if only else total / 2
     if count > tolerated:
-        headline = f"{count} of {format_count(total, 'request')} could not be tested, such as {untested[0].route}"
-        return Reason("not-tested", headline, untested[0].problem)
+        share = f"{count} of {format_count(total, 'request')} could not be tested"
+        first = untested[0]
+        if first.problem in log.unseen and all(group.problem == first.problem for group in untested):
+            return Reason("not-tested", f"{share}: {first.problem}", f"one of them is {first.route}")
+        return Reason("not-tested", f"{share}, such as {first.route}", first.problem)
     if all(scenario.problem for scenario in log.scenarios):
         return Reason("not-tested", f"the recorded requests do not make the pair of {only}")
     return None

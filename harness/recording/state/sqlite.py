@@ -12,6 +12,7 @@ import sqlite3
 import threading
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
+from typing import NamedTuple
 
 from splitbrain.harness.recording.state import sqlite_agent
 from splitbrain.harness.recording.state.files_agent import FILE, Message
@@ -27,7 +28,15 @@ MAX_BYTES = 64 << 20  # each look reads a whole database
 MAX_DATABASES = 8
 MIN_PAGE_BYTES = 512
 SUFFIXES = (".sqlite", ".sqlite3")
+NEWER_SQLITE = "run Splitbrain on a Python with a newer SQLite"
 Image = list[bytes]
+
+
+class LeftOut(NamedTuple):
+    """Why a database is not observed, as a clause, and what the user can do about it."""
+
+    why: str
+    hint: str
 
 
 class SqliteState:
@@ -45,7 +54,7 @@ class SqliteState:
         self._known: dict[str, Image] = {}  # what the agent has too
         self._checkpoints: dict[int, dict[str, Image]] = {}
         self.stores: dict[str, SqliteStore] = {}
-        self.left_out: dict[str, str] = {}
+        self.left_out: dict[str, LeftOut] = {}
         try:
             for key in self._list_databases():
                 self._adopt(key)
@@ -95,13 +104,13 @@ class SqliteState:
 
     def _adopt(self, key: str) -> None:
         if not hasattr(sqlite3.Connection, "deserialize"):
-            self.left_out[key] = f"this Python has SQLite {sqlite3.sqlite_version}, and 3.36 is needed"
+            self.left_out[key] = LeftOut(f"this Python has SQLite {sqlite3.sqlite_version}, and 3.36 is needed", NEWER_SQLITE)
         elif self._tree.versions.present[key].size > MAX_BYTES:
-            self.left_out[key] = f"it has more than {MAX_BYTES >> 20} MiB"
+            self.left_out[key] = LeftOut(f"it has more than {MAX_BYTES >> 20} MiB", "test with less data, or with PostgreSQL or MySQL")
         elif len(self.stores) == MAX_DATABASES:
-            self.left_out[key] = f"only {MAX_DATABASES} SQLite files are"
+            self.left_out[key] = LeftOut(f"only {MAX_DATABASES} SQLite files are", "test with fewer SQLite files")
         elif problem := self._explain_unreadable(key):
-            self.left_out[key] = f"it cannot be read: {problem}"
+            self.left_out[key] = LeftOut(f"it cannot be read: {problem}", f"repair the file if it is damaged, or else {NEWER_SQLITE}")
         else:
             service = f"SQLite {len(self.stores) + 1}" if self.stores else "SQLite"
             self.stores[key] = SqliteStore(service, partial(self._read_for_store, key))
@@ -157,10 +166,10 @@ def explain_unobserved(project: Project, tree: Tree, state: SqliteState, changes
     """Return service -> why an SQLite database that it seems to use is not observed. `changes` is as for `choose_roots`."""
     application = project.application
     unseen: dict[str, Unseen] = {}
-    for key, why in state.left_out.items():
+    for key, (why, hint) in state.left_out.items():
         for service in map(application.get_service, list_users(project, tree, key)):
             problem = f"{service} keeps data in the SQLite file {tree.name(key)}, which is not observed, since {why}"
-            unseen.setdefault(service, Unseen(problem, "test with less data, or with PostgreSQL or MySQL"))
+            unseen.setdefault(service, Unseen(problem, hint))
     for name in sorted(project.ids.keys() - list_servers(project)):
         service = application.get_service(name)
         found = [key for key in (*state.stores, *state.left_out) if name in list_users(project, tree, key)]
