@@ -6,7 +6,6 @@ import textwrap
 from collections.abc import Iterator
 
 from evidence_blocks import LINE_WIDTH
-from power_pages import describe_seeded_bugs
 from real_pages import describe_real_bugs
 from validation import TOP
 
@@ -19,7 +18,6 @@ def format_headlines() -> Iterator[str]:
     """Yield the lines of the README's list. What has not been measured is left out."""
     headlines = (
         ("Real bugs", "power.md#real-versions", describe_real_bugs()),
-        ("Seeded bugs", "power.md#seeded-bugs", describe_seeded_bugs()),
         ("Checkers", "validation.md#against-recorded-histories", _describe_checkers()),
     )
     for title, page, result in headlines:

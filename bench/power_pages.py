@@ -6,7 +6,7 @@ import statistics
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 
-from evidence_blocks import Row, format_commits, format_names, format_range, format_source, format_table, read_rows
+from evidence_blocks import Row, format_names, format_range, format_source, format_table, read_rows
 from hunt import UNTUNED
 from untuned import ERROR, FOUND, OTHER, UNKNOWN, VALID
 
@@ -136,24 +136,6 @@ def format_power() -> Iterator[str]:
     if by_assertion := sum(row.get("by_assertion", False) for row in current):
         yield from ("", f"In {by_assertion} of the `realistic` tries that found their bug, only a server's assertion showed it.")
     yield from _format_method_conditions(current)
-
-
-def describe_seeded_bugs() -> str:
-    """Return the README's result for the method `realistic` with its misses and commits, or "" if that has not been measured."""
-    tries = [row for row in read_current_power_rows() if row["method"] == "realistic"]
-    if not tries:
-        return ""
-    bugs = {row["bug"] for row in tries}
-    missed = bugs - {row["bug"] for row in tries if row["outcome"] == FOUND}
-    sentences = [
-        f"Language models wrote two replicated servers, and seeded {len(bugs)} bugs of published kinds in them.",
-        f"With realistic settings, {_count(tries, FOUND)} of {len(tries)} default runs found their bug; {len(missed)} bugs were missed.",
-    ]
-    if set_aside := [row for row in tries if row["set_aside"]]:
-        found = f"{_count(set_aside, FOUND)} of {len(set_aside)}"
-        sentences.append(f"On the bugs that were set aside while the faults were designed, {found} runs found theirs.")
-    sentences.append(f"Measured at {format_commits('power', tries)}.")
-    return " ".join(sentences)
 
 
 def format_power_misses() -> Iterator[str]:

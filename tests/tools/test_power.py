@@ -2,7 +2,6 @@
 
 import importlib
 import json
-import re
 import sys
 from pathlib import Path
 
@@ -111,20 +110,6 @@ def test_the_shares_keep_versions_and_set_aside_bugs_apart(bench, tmp_path):
         "| `raft/a` | 2 of 3; 1 unknown |",
         "| `raft/b` (set aside) | 0 of 1; 1 not-recovered |",
     ]
-
-
-def test_the_headline_has_the_newest_realistic_try_of_each_seed_and_its_commit(bench, tmp_path):
-    rows = [
-        make_try("raft/a", "found", "replaced", "realistic"),
-        make_try("raft/a", "found", "older", "realistic", seed=2),
-        make_try("raft/a", "valid", "new", "realistic"),
-        make_try("raft/b", "other", "new", "realistic", set_aside=True),
-        make_try("raft/b", "found", "unrelated", "search", set_aside=True),
-    ]
-    write_rows(tmp_path / "power.jsonl", rows)
-    headline = bench("power_pages").describe_seeded_bugs()
-    assert re.findall(r"\d+ of \d+", headline) == ["1 of 3", "0 of 1"]
-    assert re.findall(r"`(\w+)`", headline) == ["older", "new"]
 
 
 @pytest.mark.parametrize(
