@@ -37,6 +37,7 @@ from splitbrain.harness.experiments.crash_names import name_crashes
 from splitbrain.harness.experiments.search.corpus import Corpus
 
 SEARCH_S = 3600 // len(CASES[HUNT])
+JOBS = 3  # on two cores; the load average rises too late to keep eight from starting
 WHEELS = cache_root() / "bench" / "wheels"
 SOURCE_PACKAGES = ("pysyncobj==0.3.11", "pysyncobj==0.3.17")  # PyPI has no wheels of them
 
@@ -121,7 +122,7 @@ def prepare(series: Series, cases: list[tuple[str, str]]) -> None:
 
 def parse_options() -> argparse.Namespace:
     """Return the options of the command line."""
-    parser = build_parser(__doc__, "real", seeds=2, jobs=8)
+    parser = build_parser(__doc__, "real", seeds=2, jobs=JOBS)
     parser.set_defaults(store=cache_root() / "bench" / "real")
     parser.add_argument("--parts", default=BUGS, metavar="A,B", help=f"any of {', '.join(CASES)} (default: {BUGS})")
     parser.add_argument("--prepare", action="store_true", help="only fetch the servers and build the images")
