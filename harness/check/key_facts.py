@@ -6,6 +6,7 @@ stores: its results, its faults and its changes of primary.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Any, Literal, NamedTuple
@@ -85,10 +86,15 @@ def locate_anomaly(folder: Path, results: Results, anomaly_types: Sequence[str])
 
 
 def _find_node_with_most_loss(counts: AtEnd) -> str:
+    """Return the node that lacks most, or else that shrank most, or else whose clients lost most."""
     if not counts.on_no_node:
         return max(counts.not_on, key=counts.not_on.__getitem__, default="")
     counts_by_node = next((shrink.nodes for loss in counts.lost for shrink in loss.shrank), {})
-    return max(counts_by_node, key=lambda node: counts_by_node[node][0] - counts_by_node[node][1], default="")
+    if counts_by_node:
+        return max(counts_by_node, key=lambda node: counts_by_node[node][0] - counts_by_node[node][1])
+    # A deposed primary that takes its successor's data need not shrink: both may hold about as many items.
+    acknowledged_by = sum((Counter(loss.by) for loss in counts.lost), Counter[str]())
+    return max(acknowledged_by, key=acknowledged_by.__getitem__, default="")
 
 
 def _read_faulted_nodes(folder: Path) -> set[str]:

@@ -183,6 +183,9 @@ def test_location_of_a_wrong_read_and_of_a_loss(tmp_path):
     shrank = [{"between_s": [1, 2], "nodes": {"n1": [9, 8], "n3": [9, 2]}}]
     lost = [{"count": 7, "acknowledged_s": [0, 1], "between_s": [1, 2], "shrank": shrank}]
     assert place([1], on_no_node=7, lost=lost) == ("n3", ["all", "struck"])
+    replaced = {"count": 7, "acknowledged_s": [0, 1], "between_s": [1, 2]}  # no node shrank
+    assert place([1], on_no_node=7, lost=[replaced | {"by": {"n1": 2, "n3": 5}}]) == ("n3", ["all", "struck"])
+    assert place([1], on_no_node=7, lost=[replaced | {"by": {"n1": 5, "n3": 2}}]) == ("n1", ["all"])
 
 
 def test_runs_under_a_schedule_that_changed_are_not_used(rows):
