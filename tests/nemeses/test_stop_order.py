@@ -14,6 +14,7 @@ from splitbrain.nemeses.agent.clock import vdso
 from splitbrain.nemeses.agent.clock.ptrace import StoppedProcess
 from splitbrain.nemeses.agent.leftovers import undo_effects
 from splitbrain.nemeses.agent.limits import cpu, duty_cycle
+from splitbrain.nemeses.agent.processes import stopping
 from splitbrain.nemeses.agent.processes.pauses import Pauses
 from splitbrain.nemeses.agent.processes.process import identify_process, is_stopped, node_processes, read_thread_states
 from splitbrain.nemeses.agent.processes.procfs import read_stat
@@ -24,6 +25,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 ECHO = "print(os.getpid(), flush=True)\nfor line in sys.stdin: print(line, end='', flush=True)\n"
 THREADS = "for _ in range(3): threading.Thread(target=threading.Event().wait, daemon=True).start()\n"
+BUSY_THREAD = "threading.Thread(target=exec, args=['while True: pass'], daemon=True).start()\n"
 # Each of five ancestors exits as soon as its child stops or dies.
 CHAIN = "for _ in range(5):\n    if child := os.fork():\n        os.waitpid(child, os.WUNTRACED)\n        os._exit(0)\n"
 # The caller of posix_spawn is in uninterruptible sleep, as if it waited for a disk, until its child has opened the FIFO.
@@ -174,8 +176,11 @@ def test_the_only_thread_does_not_end_a_pause_by_waking_up_inside_an_fsync(ledge
         assert pauses.undo("1")["exercised"]
 
 
-def test_a_pending_signal_is_no_pause_while_other_threads_run(ledger, tmp_path, monkeypatch):
-    monkeypatch.setattr("splitbrain.nemeses.agent.processes.pauses.STOP_TIMEOUT_S", 0.1)
+@pytest.mark.parametrize("has_tgkill", [True, False])
+def test_a_signal_that_waits_for_the_main_thread_is_no_pause_by_itself(ledger, tmp_path, monkeypatch, has_tgkill):
+    if not has_tgkill:
+        monkeypatch.setattr(stopping, "_libc", object())
+        monkeypatch.setattr("splitbrain.nemeses.agent.processes.pauses.STOP_TIMEOUT_S", 0.1)
     os.mkfifo(tmp_path / "fifo")
     with run_script(THREADS + BLOCK, tmp_path) as process:
         until(lambda: len(node_processes([process.pid], "")) == 2 and sorted(read_thread_states(process.pid).values()) == [*"DSSS"], 5)
@@ -186,7 +191,55 @@ def test_a_pending_signal_is_no_pause_while_other_threads_run(ledger, tmp_path, 
         evidence = pauses.pause("1", {"n1": {"pids": [process.pid], "netns": ""}})
         are_others_stopped = "S" not in read_thread_states(process.pid).values()
         assert evidence["in_place"] == are_others_stopped
-        pauses.undo("1")
+        assert are_others_stopped or not has_tgkill
+        assert pauses.undo("1")["in_place"]
+        (tmp_path / "fifo").write_bytes(b"")
+        assert process.wait(3) == 0
+
+
+@pytest.mark.parametrize("has_tgkill", [True, False])
+def test_a_busy_thread_is_stopped_while_the_main_thread_waits(tmp_path, monkeypatch, has_tgkill):
+    if not has_tgkill:
+        monkeypatch.setattr(stopping, "_libc", object())
+    os.mkfifo(tmp_path / "fifo")
+    # Unlike os.posix_spawn, a call through ctypes releases the interpreter's lock, which the busy thread needs.
+    block = (
+        "import ctypes\nlibc, actions = ctypes.CDLL(None), ctypes.create_string_buffer(256)\n"
+        "libc.posix_spawn_file_actions_addopen(actions, 5, b'fifo', os.O_RDONLY, 0)\n"
+        "libc.posix_spawn(None, b'/bin/true', actions, None, (ctypes.c_char_p * 2)(b'true'), None)\n"
+    )
+    with run_script(BUSY_THREAD + block, tmp_path) as process:
+        until(lambda: len(node_processes([process.pid], "")) == 2 and sorted(read_thread_states(process.pid).values()) == [*"DR"], 5)
+        stopping.stop_process(process.pid)
+        until(lambda: sorted(read_thread_states(process.pid).values()) == [*"DT"], 5)
+
+
+def test_a_pause_reaches_the_server_of_the_deeper_process_tree(family, ledger):
+    with run_script(ECHO) as root:
+        pauses = Pauses(ledger)
+        assert pauses.pause("1", family.places | {"n2": Family(root).places["n1"]})["in_place"]
+        assert is_stopped(family.server) and is_stopped(root.pid)
+        assert pauses.undo("1")["exercised"]
+
+
+def test_heal_without_a_record_discards_a_stop_that_is_still_pending(tmp_path, monkeypatch):
+    os.mkfifo(tmp_path / "fifo")
+    with run_script(BLOCK, tmp_path) as process:
+        until(lambda: len(node_processes([process.pid], "")) == 2 and read_stat(process.pid).state == "D", 5)
+        os.kill(process.pid, signal.SIGSTOP)
+        monkeypatch.setattr("splitbrain.nemeses.agent.processes.process.read_thread_states", lambda pid: {pid: "R"})  # inside an fsync
+        undo_effects(f"order{os.getpid()}", [process.pid], str(tmp_path / "lost"))
+        (tmp_path / "fifo").write_bytes(b"")
+        assert process.wait(3) == 0
+
+
+def test_a_traced_thread_does_not_hide_that_a_pause_was_ended(ledger, monkeypatch):
+    with run_script(ECHO) as root:
+        family, pauses = Family(root), Pauses(ledger)
+        assert pauses.pause("1", family.places)["in_place"]
+        os.kill(root.pid, signal.SIGCONT)
+        monkeypatch.setattr("splitbrain.nemeses.agent.processes.process.read_thread_states", lambda pid: read_thread_states(pid) | {0: "t"})
+        assert not pauses.undo("1")["exercised"]
 
 
 def test_a_clock_change_does_not_end_a_pause(ledger):

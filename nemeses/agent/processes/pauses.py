@@ -10,7 +10,6 @@ was stopped before any harness came.
 
 from __future__ import annotations
 
-import contextlib
 import os
 import signal
 import time
@@ -28,10 +27,10 @@ from .process import (
     is_stopped,
     is_stopped_by_signal,
     node_processes,
-    read_thread_states,
     unread_bytes,
 )
 from .stop_order import list_ancestors, select_stoppable, sort_children_first, sort_parents_first
+from .stopping import stop_process
 from .trial_child import sleeping_child
 from .values import ProcessValue, process_from_key, process_key
 
@@ -59,13 +58,10 @@ class StoppedState(ProcessValue):
     def write(self, key: str, value: Any) -> None:
         """Stop or continue the process."""
         pid = process_from_key(key).pid
-        states = read_thread_states(pid)
-        awake = [tid for tid, state in states.items() if state in "RS"]
-        if value and awake and states.get(pid) == "D":
-            # Linux would leave the signal to the main thread, and the others would run until its disk has answered.
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(awake[0], signal.SIGSTOP)
-        os.kill(pid, signal.SIGSTOP if value else signal.SIGCONT)
+        if value:
+            stop_process(pid)
+        else:
+            os.kill(pid, signal.SIGCONT)
 
     def combine(self, original: Any, requests: list[Any]) -> Any:
         """Return True: the process is stopped while anyone claims it."""
