@@ -1,13 +1,16 @@
 """Oversized TOML files and numbers are refused before they cost time or memory."""
 
+import contextlib
 import gzip
+import io
 import tomllib
 import tracemalloc
+import zipfile
 
 import pytest
 
 from splitbrain.harness.core.durations import parse_seconds
-from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.util.text_encoding import normalize_text
 from splitbrain.harness.run.default_load import accepts_loss
 from splitbrain.harness.run.setup import set_up
@@ -61,6 +64,21 @@ def test_many_comments_need_little_memory(tmp_path):
         tracemalloc.stop()
     assert normalized == b"\n" * 50_000 + b"[[line]]\n"
     assert peak_bytes < 20 * len(text)
+
+
+@pytest.mark.parametrize("method", [zipfile.ZIP_DEFLATED, zipfile.ZIP_BZIP2, zipfile.ZIP_LZMA])
+def test_a_zip_is_read_up_to_the_limit_and_not_unpacked_far_beyond_it(tmp_path, method):
+    with zipfile.ZipFile(archive := io.BytesIO(), "w", method) as file:
+        file.writestr("big.toml", text := b"#" * 2_000_000)
+    assert normalize_text(tmp_path, archive.getvalue(), len(text)) == text
+    tracemalloc.start()
+    try:
+        with contextlib.suppress(HistoryError):
+            assert len(normalize_text(tmp_path, archive.getvalue(), 10_000)) > 10_000
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < len(text) / 2
 
 
 def test_a_value_may_have_many_dots(tmp_path):

@@ -29,11 +29,11 @@ _CORRUPTION_ERRORS = (EOFError, OSError, ValueError, RuntimeError, zlib.error, l
 def decompress_history(path: Path, data: bytes, limit: int | None = None) -> bytes:
     """Return the decompressed data. Raise HistoryError if it is damaged, too large, or not supported by this Python.
 
-    With a `limit`, at most one byte more than that is unpacked.
+    With a `limit`, at most one byte more than that is returned.
     """
     kind = next(kind for magic, kind in MAGIC_BYTES.items() if data.startswith(magic))
     try:
-        with _open_compressed(path, BytesIO(data), kind) as file:
+        with _open_compressed(path, BytesIO(data), kind, limit or MAX_UNPACKED_BYTES) as file:
             content: bytes = _read_bounded(path, file) if limit is None else file.read(limit + 1)
     except _CORRUPTION_ERRORS as error:
         message = f"{path} is compressed ({kind}) and damaged: {error}"
@@ -58,7 +58,7 @@ def _read_bounded(path: Path, file: IO[bytes]) -> bytes:
     return b"".join(parts)
 
 
-def _open_compressed(path: Path, file: IO[bytes], kind: str) -> Any:
+def _open_compressed(path: Path, file: IO[bytes], kind: str, limit: int) -> Any:
     if kind == "gzip":
         return gzip.GzipFile(fileobj=file)
     if kind == "bzip2":
@@ -66,11 +66,7 @@ def _open_compressed(path: Path, file: IO[bytes], kind: str) -> Any:
     if kind == "xz":
         return lzma.LZMAFile(file)
     if kind == "zip":
-        archive = zipfile.ZipFile(file)
-        if any(name.startswith(("xl/", "content.xml")) for name in archive.namelist()):
-            raise HistoryError(f"{path} is a spreadsheet", way_out="save it as CSV, with the columns index, time, process, type, f, value")
-        members = [member for member in archive.infolist() if not member.is_dir()]
-        return archive.open(members[0]) if len(members) == 1 else _reject_archive(path, f"{len(members)} files")
+        return _open_only_member(path, zipfile.ZipFile(file), limit)
     if kind == "zstd":
         try:
             return import_module("compression.zstd").ZstdFile(file)  # since Python 3.14
@@ -78,6 +74,20 @@ def _open_compressed(path: Path, file: IO[bytes], kind: str) -> Any:
             pass
     message = f"{path} is compressed ({kind}), which this Python cannot unpack"
     raise HistoryError(message, way_out=f"unpack it: {UNPACK_COMMANDS[kind]} {shlex.quote(str(path))}")
+
+
+def _open_only_member(path: Path, archive: zipfile.ZipFile, limit: int) -> IO[bytes]:
+    if any(name.startswith(("xl/", "content.xml")) for name in archive.namelist()):
+        raise HistoryError(f"{path} is a spreadsheet", way_out="save it as CSV, with the columns index, time, process, type, f, value")
+    members = [member for member in archive.infolist() if not member.is_dir()]
+    if len(members) != 1:
+        _reject_archive(path, f"{len(members)} files")
+    [member] = members
+    # With these methods, zipfile unpacks all that it has read, however little is asked for. So the declared size must decide.
+    if member.compress_type in (zipfile.ZIP_BZIP2, zipfile.ZIP_LZMA) and member.file_size > limit:
+        message = f"{path} has {member.file_size:,} bytes when unpacked, and the limit is {limit:,}"
+        raise HistoryError(message, way_out="check that it is the right file, or give a smaller part of it")
+    return archive.open(member)
 
 
 def _reject_archive(path: Path, contents: str) -> NoReturn:
