@@ -191,3 +191,12 @@ def test_a_database_that_cannot_be_read_is_named_beforehand(tmp_path):
     with open_state(tmp_path) as state:
         assert not state.stores and "malformed" in state.left_out["0/a.db"].why
         assert "less data" not in state.left_out["0/a.db"].hint
+        assert "Python" not in state.left_out["0/a.db"].hint, "it was the helper's SQLite that failed"
+
+
+def test_a_newer_python_is_advised_if_only_the_helper_can_read_a_database(tmp_path, monkeypatch):
+    with contextlib.closing(sqlite3.connect(tmp_path / "a.db")) as connection:
+        connection.execute("CREATE TABLE t (a)")
+    monkeypatch.setattr("splitbrain.harness.recording.state.sqlite.explain_unreadable", lambda image: "malformed database schema")
+    with open_state(tmp_path) as state:
+        assert not state.stores and "Python" in state.left_out["0/a.db"].hint

@@ -446,3 +446,8 @@ def test_an_unobserved_database_is_in_the_headline_if_it_explains_every_untested
     (reason,) = list_gaps(*USUAL, RIGHT, routes=ROUTES, recorded=Recorded(groups), unseen=[unseen])
     assert reason.code == "not-tested"
     assert ("a.db" in reason.headline) == is_only_cause
+
+
+def test_the_headline_names_a_request_if_all_share_another_problem():
+    (reason,) = list_gaps(*USUAL, RIGHT, routes=ROUTES, recorded=Recorded([RequestGroup("POST /a", 2, "its replay failed")]))
+    assert "POST /a" in reason.headline

@@ -194,7 +194,7 @@ def _explain_too_little_tested(log: TrialLog) -> Reason | None:
         share = f"{count} of {format_count(total, 'request')} could not be tested"
         first = untested[0]
         if first.problem in log.unseen and all(group.problem == first.problem for group in untested):
-            return Reason("not-tested", f"{share}: {first.problem}", f"one of them is {first.route}")
+            return Reason("not-tested", f"{share}: {first.problem}", f"the first is {first.route}")
         return Reason("not-tested", f"{share}, such as {first.route}", first.problem)
     if all(scenario.problem for scenario in log.scenarios):
         return Reason("not-tested", f"the recorded requests do not make the pair of {only}")

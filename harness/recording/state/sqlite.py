@@ -109,20 +109,24 @@ class SqliteState:
             self.left_out[key] = LeftOut(f"it has more than {MAX_BYTES >> 20} MiB", "test with less data, or with PostgreSQL or MySQL")
         elif len(self.stores) == MAX_DATABASES:
             self.left_out[key] = LeftOut(f"only {MAX_DATABASES} SQLite files are", "test with fewer SQLite files")
-        elif problem := self._explain_unreadable(key):
-            self.left_out[key] = LeftOut(f"it cannot be read: {problem}", f"repair the file if it is damaged, or else {NEWER_SQLITE}")
+        elif unreadable := self._explain_unreadable(key):
+            self.left_out[key] = unreadable
         else:
             service = f"SQLite {len(self.stores) + 1}" if self.stores else "SQLite"
             self.stores[key] = SqliteStore(service, partial(self._read_for_store, key))
             self._tree.leave_to_sqlite(key)
 
-    def _explain_unreadable(self, key: str) -> str:
+    def _explain_unreadable(self, key: str) -> LeftOut | None:
+        """Two versions of SQLite must parse the schema: first the helper container's, which the user cannot choose, and then ours."""
         try:
-            return explain_unreadable(self._read_whole(key))
+            image = self._read_whole(key)
         except RestoreError as error:
-            return error.seen
+            hint = "repair the file if it is damaged; if its schema is too new for the helper container, test with PostgreSQL or MySQL"
+            return LeftOut(f"it cannot be read: {error.seen}", hint)
         except ConnectionError:  # it is locked for now
-            return ""
+            return None
+        problem = explain_unreadable(image)
+        return LeftOut(f"it cannot be read: {problem}", NEWER_SQLITE) if problem else None
 
     def _read(self, key: str) -> Image:
         answer, data = self._call(key, {"do": "read"})
