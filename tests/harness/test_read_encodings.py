@@ -48,6 +48,7 @@ ENCODERS = {
     "old Macs": lambda text: text.replace("\n", "\r").encode(),
     "blank lines and blanks": lambda text: ("\n \n" + text.replace("\n", "  \n\n")).encode() + b"\n \n",
     "out of a README": lambda text: f"```json\n{text}\n```\n".encode(),
+    "out of a README, with a comment": lambda text: f"```json\n// a history\n{text}\n```\n".encode(),
     "a comment above": lambda text: b"// saved today\n\n# by me\n" + text.encode(),
     "a crash": lambda text: text.encode() + b"\0" * 5000,
     "gzip": lambda text: gzip.compress(text.encode()),

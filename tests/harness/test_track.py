@@ -186,6 +186,8 @@ def test_location_of_a_wrong_read_and_of_a_loss(tmp_path):
     replaced = {"count": 7, "acknowledged_s": [0, 1], "between_s": [1, 2]}  # no node shrank
     assert place([1], on_no_node=7, lost=[replaced | {"by": {"n1": 2, "n3": 5}}]) == ("n3", ["all", "struck"])
     assert place([1], on_no_node=7, lost=[replaced | {"by": {"n1": 5, "n3": 2}}]) == ("n1", ["all"])
+    assert place([1], on_no_node=7, lost=[replaced | {"by": {"n1": 2}}, replaced | {"by": {"n3": 5}}]) == ("n3", ["all", "struck"])
+    assert place([1], on_no_node=7, lost=[lost[0] | {"by": {"n1": 7}}]) == ("n3", ["all", "struck"])
 
 
 def test_runs_under_a_schedule_that_changed_are_not_used(rows):
