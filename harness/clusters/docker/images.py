@@ -36,6 +36,14 @@ from splitbrain.harness.core.protocols.target import Recipe, Target
 BASE = "debian:bookworm-slim"
 DOCKER_HUB_PREFIX = re.compile(r"^((index\.)?docker\.io/)?(library/)?")  # optional prefixes of an official image's name
 DEBIAN = re.compile(r"debian:([a-z]+)-slim")  # images that can be built from the packages of this suite
+# Like the official slim image, ours leaves out manuals and translations, also when packages are added later. That shortens each build.
+SLIM_OPTIONS = (
+    '--aptopt=Acquire::Languages "none"',
+    "--dpkgopt=force-unsafe-io",
+    *(f"--dpkgopt=path-exclude=/usr/share/{folder}/*" for folder in ("doc", "info", "locale", "man")),
+    "--dpkgopt=path-include=/usr/share/doc/*/copyright",
+    "--dpkgopt=path-include=/usr/share/man/man[1-9]",  # Java's installation puts links into these folders
+)
 HOME, DATA = "/splitbrain", "/var/lib/splitbrain"
 FILES, PROGRAMS, PACKAGES, CONF, AGENT, FORWARD = (f"{HOME}/{name}" for name in ("files", "bin", "packages", "conf", "agent", "forward.py"))
 RELAY, CONDA = f"{HOME}/intercept", f"{HOME}/conda"
@@ -318,7 +326,7 @@ def _bootstrap(engine: Engine, image: str, suite: str) -> None:
     cache_root().mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=cache_root()) as scratch:
         tar = Path(scratch) / "base.tar"
-        command = ["mmdebstrap", "--variant=minbase", "--include=ca-certificates,iproute2", "--format=tar", suite, str(tar)]
+        command = ["mmdebstrap", "--variant=minbase", "--include=ca-certificates,iproute2", *SLIM_OPTIONS, "--format=tar", suite, str(tar)]
         result = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False, stdin=subprocess.DEVNULL)
         if result.returncode:
             last_lines = "\n  ".join(result.stderr.strip().splitlines()[-ERROR_CONTEXT_LINES:])
