@@ -10,6 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from splitbrain.harness.scenarios import queries
 from testkit import servers
 
+UNKNOWN_THREAD = 1094  # MySQL's ER_NO_SUCH_THREAD
+
 
 def build_server(target, port, **login):
     user = {"postgres": "postgres", "mariadb": "app"}[target]
@@ -33,6 +35,16 @@ def connect(target, port, database="shop"):
 
     run.close = functools.cache(connection.close)  # PyMySQL refuses a second call
     return run
+
+
+def kill_mysql_sessions(run, user):
+    """End the sessions of a user, except that of `run`."""
+    for session in run(f"SELECT id AS id FROM information_schema.processlist WHERE user = '{user}' AND id <> CONNECTION_ID()"):
+        try:
+            run(f"KILL {session['id']}")
+        except queries.import_driver("mariadb").OperationalError as error:
+            if error.args[0] != UNKNOWN_THREAD:  # a session stays in the list for a moment after its client has closed it
+                raise
 
 
 def check_lock_waiter(store, open_session, locking):

@@ -16,7 +16,7 @@ from splitbrain.harness.recording.state.project import call_patiently
 from splitbrain.harness.recording.state.restorable import RestoreError
 from splitbrain.harness.scenarios.stores import ledger, mysql_table, postgres_database
 from testkit import servers
-from testkit.sql_changes import connect, count_rows
+from testkit.sql_changes import connect, count_rows, kill_mysql_sessions
 from testkit.sql_states import build_site, check_jumps, run_client
 from tests.harness import restored_servers
 from tests.harness.restored_servers import MODULES, TABLES, VALUES
@@ -108,8 +108,7 @@ def test_changes_while_the_connections_were_lost(server):
     if server.target == "postgres":
         server.run("SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE application_name = 'splitbrain'")
     else:
-        others = server.run("SELECT id FROM information_schema.processlist WHERE user = 'app' AND id <> CONNECTION_ID()")
-        server.run(*(f"KILL {each['id']}" for each in others))
+        kill_mysql_sessions(server.run, "app")
     server.run("DELETE FROM item WHERE id = 1")
     changed = server.dump()
     call_patiently("db", partial(state.save, 1))

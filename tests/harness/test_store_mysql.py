@@ -13,7 +13,7 @@ from splitbrain.harness.scenarios.stores.mysql import MysqlStore
 from splitbrain.harness.scenarios.templates import StepError
 from testkit import servers
 from testkit.programs import require_program
-from testkit.sql_changes import build_server, check_lock_waiter, check_workload, connect
+from testkit.sql_changes import build_server, check_lock_waiter, check_workload, connect, kill_mysql_sessions
 
 SCHEMA = """
 CREATE TABLE item (id int PRIMARY KEY, n int, note mediumtext);
@@ -146,7 +146,7 @@ def test_ddl_is_not_blocked_and_what_it_hides_is_reported(port, run):
 @pytest.mark.cluster
 def test_a_lost_connection_is_reported(port, run):
     with contextlib.closing(MysqlStore(build_server("mariadb", port, user="reader"))) as store:
-        run(*[f"KILL {row['id']}" for row in run("SELECT id AS id FROM information_schema.processlist WHERE user = 'reader'")])
+        kill_mysql_sessions(run, "reader")
         with pytest.raises(ConnectionError):
             store.take_changes()
         assert (store.take_changes(), list(store.unseen)) == ([], [""])
