@@ -136,9 +136,10 @@ def connect_mysql(server: Server, database: str, timeout_s: float, **options: An
     """Return a PyMySQL connection whose statements only read, and end after `timeout_s`. Raise the driver's errors."""
     login = {"user": server.options.get("user") or "root", "password": server.options.get("password", "").encode()}
     limits = {"connect_timeout": TIMEOUT_S, "read_timeout": timeout_s + GRACE_S, "write_timeout": TIMEOUT_S}
-    connection = import_driver("mariadb").connect(
-        host=server.host, port=server.port, database=database or None, **login, **limits, **options
-    )
+    import_driver("mariadb")  # explains a missing driver, which the next line needs
+    from splitbrain.harness.scenarios.mysql_connection import MysqlConnection
+
+    connection = MysqlConnection(host=server.host, port=server.port, database=database or None, **login, **limits, **options)
     try:
         is_mariadb = "MariaDB" in connection.get_server_info()
         timeout = f"max_statement_time = {timeout_s}" if is_mariadb else f"max_execution_time = {int(1000 * timeout_s)}"
