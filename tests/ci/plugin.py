@@ -158,6 +158,12 @@ class Runner:
         places = {name: place for place, name in enumerate(self.choices) if self._is_optional(name)}
         items[:] = sorted((item for item in items if item.nodeid in kept), key=lambda item: places.get(item.nodeid, -1))
 
+    @pytest.hookimpl(specname="pytest_collection_modifyitems", trylast=True)
+    def pytest_restore_priorities(self, items):
+        """Put the queue's sections in order again, after pytest has moved the tests that share a fixture's parameter together."""
+        sections = selection.number_sections(self.choices)
+        items.sort(key=lambda item: sections.get(item.stash[CASE].id, 0))
+
     def _select(self):
         option = self.config.option
         if option.retry:

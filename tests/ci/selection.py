@@ -11,6 +11,7 @@ import re
 import subprocess
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import groupby
 from pathlib import Path
 from typing import NamedTuple
 
@@ -91,6 +92,13 @@ def choose_cases(
     return chosen
 
 
+def number_sections(choices: Mapping[str, Choice]) -> dict[str, int]:
+    """Return the section of each optional case, counted from 1. A section has the consecutive cases that run for the same reason."""
+    optional = (name for name, choice in choices.items() if not choice.required)
+    sections = groupby(optional, key=lambda name: choices[name].why)
+    return {name: number for number, (_, names) in enumerate(sections, 1) for name in names}
+
+
 def divide_into_turns(cases: Sequence[Case]) -> list[list[Case]]:
     """Divide one lane of a part into turns of at most TURN_S. A longer test has a turn to itself.
 
@@ -131,7 +139,8 @@ def _cover(subjects: Mapping[str, set[str]], by_id: Mapping[str, Case], chosen: 
     missing = set().union(*subjects.values()).difference(*(each for name, each in subjects.items() if name in chosen))
     cover = []
     while missing:
-        cover.append(max(subjects, key=lambda name: len(subjects[name] & missing) / (by_id[name].seconds + 1)))
+        subjects = {name: uncovered for name, each in subjects.items() if (uncovered := each & missing)}
+        cover.append(max(subjects, key=lambda name: len(subjects[name]) / (by_id[name].seconds + 1)))
         missing -= subjects[cover[-1]]
     return cover
 

@@ -120,6 +120,14 @@ def test_share_begins_a_test_of_its_part_only_if_it_fits(tmp_path):
     assert list_passed(tmp_path) == ["quick"]
 
 
+def test_a_shared_fixture_moves_no_test_ahead_of_a_more_urgent_one(tmp_path):
+    fixture = "@pytest.fixture(scope='module', params='ab')\ndef server(): pass\n"
+    write_suite(tmp_path, fixture + "@pytest.mark.smoke\ndef test_smoke(server): pass\n@pytest.mark.slow\ndef test_slow(server): pass\n")
+    commit_suite(tmp_path)
+    functions = [name.partition("[")[0] for name in list_passed(tmp_path, "--share=999")]
+    assert functions == ["smoke", "smoke", "slow", "slow"]
+
+
 def test_share_repeats_the_quick_tests_that_could_use_a_package(tmp_path, monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", "unix://no-engine.sock")
     bodies = {
