@@ -118,7 +118,8 @@ class SshSandbox:
 
     def by_ssh(self, host, agent=""):
         """Connect with the real ssh. Return "" on success, else its error output."""
-        argv = ["ssh", "-F", self.home / ".ssh" / "config", "-o", "BatchMode=yes", host, "true"]
+        key_exchange = "KexAlgorithms=curve25519-sha256"  # the default is a post-quantum one, which takes most of a login's time
+        argv = ["ssh", "-F", self.home / ".ssh" / "config", "-o", "BatchMode=yes", "-o", key_exchange, host, "true"]
         done = subprocess.run(
             argv, env=self.env(agent), capture_output=True, text=True, timeout=LIMIT_S, stdin=subprocess.DEVNULL, check=False
         )
