@@ -24,6 +24,7 @@ SMOKE, ROTATION, EXECUTES, RELATED = "smoke", "rotation", "execute a changed fil
 CHEAP, LAB, LATER_TURN, UNSETTLED = "cheap", "on the lab", "of the part's other turns", "quick, with the packages"
 TURN_S = 240.0  # this much of a part, in each lane, comes early in the queue
 CHEAP_S, CHEAP_ROUNDS = 3.0, 3  # a slow test that is shorter than this is also queued once in so many rounds
+CHEAP_STRETCHES = 3  # a round takes its cheap tests from so many places in the suite
 SUBJECTS = (  # paths whose group is the name by which tests refer to them
     r"(?:targets|workloads|harness/clusters)/([a-z_]+)(?:/|\.py)",
     r"nemeses/(?:agent/)?([a-z_]+)(?:/|\.py)",
@@ -125,7 +126,10 @@ def _select_lab_cases(cases: Sequence[Case], round_number: int) -> list[Case]:
 def _select_cheap_cases(slow: Sequence[Case], round_number: int) -> list[Case]:
     """Return this round's share of the cheap cases. Those on the lab are not cheap, since it must start first."""
     cheap = [case for case in slow if case.seconds < CHEAP_S and not case.short_on_lab]
-    due = select_shard(cheap, round_number % CHEAP_ROUNDS + 1, CHEAP_ROUNDS)
+    # One long stretch would hold tests of one kind, such as those of real servers, whose times are all too low on a fresh machine.
+    count = CHEAP_ROUNDS * CHEAP_STRETCHES
+    indexes = range(round_number % CHEAP_ROUNDS + 1, count + 1, CHEAP_ROUNDS)
+    due = set().union(*(select_shard(cheap, index, count) for index in indexes))
     return [case for case in cheap if case.id in due]
 
 

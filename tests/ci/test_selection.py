@@ -45,10 +45,24 @@ def test_each_cheap_test_is_queued_once_in_three_rounds():
     assert sorted(case for number in (4, 5, 6) for case in list_queued(cases, number, selection.CHEAP)) == sorted(cases)
 
 
+def test_each_round_has_cheap_tests_from_the_start_and_the_end_of_the_suite():
+    cases = [Case(f"tests/test_{number}.py::test_it", 2.0, part=0) for number in range(90)]
+    for number in (4, 5, 6):
+        places = [cases.index(case) for case in list_queued(cases, number, selection.CHEAP)]
+        assert len(places) == 30 and min(places) < 30 and max(places) >= 60
+
+
 def test_cheap_tests_come_before_the_other_optional_ones():
     cases = [case._replace(seconds=2.0 if number % 2 else 30.0, smoke=False) for number, case in enumerate(CASES)]
     reasons = [choice.why for choice in choose_cases(cases, 0, {"a/x.py": [cases[2].id]}, ()).values()]
     assert 0 < reasons.count(selection.CHEAP) == reasons.index(selection.EXECUTES) < reasons.index(selection.ROTATION)
+
+
+def test_each_change_of_reason_begins_a_section_and_required_tests_are_in_none():
+    reasons = [selection.CHEAP, selection.CHEAP, selection.EXECUTES, selection.ROTATION, selection.EXECUTES]
+    choices = {f"t{number}": selection.Choice(why, False) for number, why in enumerate(reasons)}
+    choices["required"] = selection.Choice(selection.UNSETTLED, True)
+    assert selection.number_sections(choices) == {"t0": 1, "t1": 1, "t2": 2, "t3": 3, "t4": 4}
 
 
 def test_each_changed_folder_gets_a_test_and_other_changes_come_after_the_turn():

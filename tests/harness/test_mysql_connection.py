@@ -3,6 +3,7 @@
 import ssl
 from unittest.mock import MagicMock
 
+import pymysql
 import pytest
 
 from splitbrain.harness.scenarios import queries
@@ -16,11 +17,13 @@ def test_a_further_connection_reads_no_certificates(monkeypatch):
     monkeypatch.setattr(MysqlConnection, "_default_context", None)
     server = build_server("mariadb", servers.find_free_port())
     for _ in range(3):
-        with pytest.raises(queries.import_driver("mariadb").OperationalError):
+        with pytest.raises(pymysql.OperationalError):
             queries.connect_mysql(server, "", 1)
     assert load.call_count <= 1  # older releases of PyMySQL do not prefer TLS
 
 
-def test_a_connection_with_tls_options_does_not_get_the_shared_context():
-    MysqlConnection(defer_connect=True)
-    assert MysqlConnection(defer_connect=True, ssl={"verify_mode": True}).ctx.verify_mode == ssl.CERT_REQUIRED
+def test_each_connection_verifies_the_server_as_pymysql_would():
+    for options in ({}, {"ssl": {"verify_mode": True}}, {}):
+        kinds = (MysqlConnection, pymysql.Connection)
+        ours, theirs = (getattr(kind(defer_connect=True, **options), "ctx", None) for kind in kinds)
+        assert ours is theirs is None or (ours.verify_mode, ours.check_hostname) == (theirs.verify_mode, theirs.check_hostname)
