@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 from typing import Any, ClassVar
 
-import pymysql  # type: ignore[import-untyped]
+import pymysql
 
 
 class MysqlConnection(pymysql.Connection):  # type: ignore[misc]
