@@ -11,7 +11,7 @@ import pymysql
 class MysqlConnection(pymysql.Connection):  # type: ignore[misc]
     """Shares one TLS context among the connections that have no TLS options.
 
-    PyMySQL prefers TLS, and reads all of the system's certificates for each connection. That takes far longer than the login, and each
+    PyMySQL 1.2 prefers TLS, and reads all of the system's certificates for each connection. That takes far longer than the login, and each
     restore opens several connections. Passing a context of ours is no alternative, since PyMySQL then refuses a server without TLS.
     """
 

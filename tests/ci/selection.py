@@ -126,7 +126,8 @@ def _select_lab_cases(cases: Sequence[Case], round_number: int) -> list[Case]:
 def _select_cheap_cases(slow: Sequence[Case], round_number: int) -> list[Case]:
     """Return this round's share of the cheap cases. Those on the lab are not cheap, since it must start first."""
     cheap = [case for case in slow if case.seconds < CHEAP_S and not case.short_on_lab]
-    # One long stretch would hold tests of one kind, such as those of real servers, whose times are all too low on a fresh machine.
+    # Neighbouring tests are alike, and so are the errors of their recorded times: on a fresh machine, all servers must be downloaded.
+    # A round that takes several stretches of the suite gets only a share of each such error.
     count = CHEAP_ROUNDS * CHEAP_STRETCHES
     indexes = range(round_number % CHEAP_ROUNDS + 1, count + 1, CHEAP_ROUNDS)
     due = set().union(*(select_shard(cheap, index, count) for index in indexes))
