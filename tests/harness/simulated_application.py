@@ -4,13 +4,16 @@ import asyncio
 import contextlib
 import inspect
 import selectors
+import sys
+import threading
 import time
 from collections import Counter
 
 import msgspec
+import pytest
 
 from splitbrain.harness.check.scenarios.verdict import check_trials
-from splitbrain.harness.scenarios import campaign, learning, observer, tracker
+from splitbrain.harness.scenarios import campaign, observer
 from splitbrain.harness.scenarios.answers import Answer
 from splitbrain.harness.scenarios.application import Application
 from splitbrain.harness.scenarios.scenario import Suite
@@ -36,6 +39,24 @@ class Clock(selectors.DefaultSelector):
 
 async def call_inline(function, *arguments):
     return await result if inspect.isawaitable(result := function(*arguments)) else result
+
+
+def replace_threads(patch):
+    """Make every module call its blocking functions inline. While a thread works, the simulated clock would jump to the next timeout."""
+    in_thread = observer.call_in_thread
+    for name, module in list(sys.modules.items()):
+        if name.startswith("splitbrain.") and vars(module).get("call_in_thread") is in_thread:
+            patch.setattr(module, "call_in_thread", call_inline)
+
+    # Any other thread that the campaign starts fails the test always, and not only on a busy machine.
+    start, simulating = threading.Thread.start, threading.current_thread()
+
+    def start_unless_simulated(thread):
+        if threading.current_thread() is simulating:
+            pytest.fail(f"the thread {thread.name!r} would race with the simulated clock")
+        start(thread)
+
+    patch.setattr(threading.Thread, "start", start_unless_simulated)
 
 
 class SimulatedApplication(Application):
@@ -136,8 +157,7 @@ class SimulatedApplication(Application):
             patch.setattr(time, "monotonic", lambda: clock.now)
             patch.setattr(campaign, "open_stores", lambda _: Opened([self.db], self.unseen))
             patch.setattr(Session, "perform", lambda session, step, _: self._perform(step, session.trial))
-            for module in (campaign, learning, observer, tracker):
-                patch.setattr(module, "call_in_thread", call_inline)
+            replace_threads(patch)
             try:
                 with asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(clock)) as runner:
                     runner.run(run_campaign())

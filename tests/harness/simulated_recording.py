@@ -11,14 +11,14 @@ from splitbrain.harness.recording import campaign, replaying
 from splitbrain.harness.recording.recorded import RecordedRequest, Recording
 from splitbrain.harness.recording.request_data import note_answer, note_request
 from splitbrain.harness.recording.sending import describe_answer
-from splitbrain.harness.scenarios import observer, tracker
+from splitbrain.harness.scenarios import observer
 from splitbrain.harness.scenarios.answers import Answer
 from splitbrain.harness.scenarios.campaign import Settings
 from splitbrain.harness.scenarios.scenario import Suite
 from splitbrain.harness.scenarios.stored_log import mask_log
 from splitbrain.harness.scenarios.stores.discovery import Opened
 from splitbrain.harness.store.trials import FROM_TESTS, Recorded, TrialLog, TrialRecord
-from tests.harness.simulated_application import MAX_RUN_S, OUTCOMES, Clock, SimulatedApplication, call_inline
+from tests.harness.simulated_application import MAX_RUN_S, OUTCOMES, Clock, SimulatedApplication, replace_threads
 
 RECORDED_WAIT_S = 2.5
 LOST_UPDATE = "race: accounts (balance changed less) in POST /pay"  # the finding in `pay_carelessly`
@@ -129,8 +129,7 @@ class RecordedApplication(SimulatedApplication):
             patch.setenv("SPLITBRAIN_SLOWDOWN", "1")
             patch.setattr(time, "monotonic", lambda: clock.now)
             patch.setattr(replaying, "send_again", self._answer)
-            for module in (campaign, replaying, observer, tracker):
-                patch.setattr(module, "call_in_thread", call_inline)
+            replace_threads(patch)
             with asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(clock)) as runner:
                 runner.run(run_campaign())
         return check_trials(msgspec.json.decode(msgspec.json.encode(self.log), type=TrialLog), "run")
