@@ -1,6 +1,7 @@
 """Virtual time: an event loop whose clock stands still while any task runs, and jumps to the next deadline once all wait."""
 
 import asyncio
+import gc
 import heapq
 import time
 from unittest import mock
@@ -36,5 +37,6 @@ def run(work):
     with asyncio.Runner(loop_factory=Loop) as runner:
         loop = runner.get_loop()
         clocks = {"monotonic": loop.time, "monotonic_ns": lambda: round(loop.now * 1e9), "time": lambda: EPOCH_S + loop.now}
-        with mock.patch.multiple(time, **clocks):
+        # A run collects garbage before its load, to avoid lag. Virtual time has no lag, and among pytest's objects that takes a second.
+        with mock.patch.multiple(time, **clocks), mock.patch.object(gc, "collect", return_value=0):
             return runner.run(work())
