@@ -20,6 +20,7 @@ The entry function has numba's native calling convention: (address for the resul
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import cache
 from itertools import count
 from types import FunctionType
 from typing import Any
@@ -27,6 +28,8 @@ from typing import Any
 import numba
 import numpy as np
 from numba import carray, types
+from numba.core.codegen import JITCPUCodegen
+from numba.core.compiler import Compiler
 from numba.extending import intrinsic
 from numba.np.numpy_support import as_dtype, from_dtype
 
@@ -34,6 +37,8 @@ from splitbrain.harness.compiled.machine_code import MachineCode, ResultType
 from splitbrain.harness.compiled.source import KernelSource, iter_used_globals
 
 _intrinsic: Callable[[Callable[..., Any]], Any] = intrinsic
+_compiler_class: Callable[..., Any] = Compiler
+_codegen_class: Callable[[str], Any] = JITCPUCodegen
 _NO_WRAPPERS = {"no_cpython_wrapper": True, "no_cfunc_wrapper": True}
 _dispatchers: dict[Callable[..., Any], Any] = {}
 
@@ -88,9 +93,30 @@ def _get_dispatcher(kernel: KernelSource | FunctionType) -> Any:
         jit_options = {name: value for name, value in options.items() if name != "cache"}
         # Inlining matters: a call passes seven words for each array, which takes longer than most small functions do.
         jit_options["forceinline"] = jit_options.pop("inline", "") != "never" and jit_options.get("_nrt") is False
+        jit_options["pipeline_class"] = _create_link_only_compiler
         # The entry in the copy's globals lets a recursive kernel call itself.
         _dispatchers[function] = namespace[function.__name__] = numba.njit(**{**jit_options, **_NO_WRAPPERS})(copy)
     return _dispatchers[function]
+
+
+def _create_link_only_compiler(*arguments: Any, **options: Any) -> Any:
+    """Return a numba compiler that stops at optimized LLVM IR.
+
+    A caller links in the IR of its callees, so only the entry function needs machine code. numba would generate it for every function,
+    each time with all that is inlined into it.
+    """
+    compiler = _compiler_class(*arguments, **options)
+    compiler.state.library = _get_link_only_codegen().create_library("callee")
+    return compiler
+
+
+@cache
+def _get_link_only_codegen() -> Any:
+    """Return a code generator that passes nothing to LLVM's execution engine. numba's own one, which users' code may need, is unchanged."""
+    codegen = _codegen_class("link only")
+    codegen._add_module = lambda module: None  # private to numba
+    codegen.set_env = lambda name, environment: None  # it would write to a variable of the loaded machine code
+    return codegen
 
 
 def _parse_argument(token: str, tokens: Iterator[str], slot_numbers: Iterator[int]) -> tuple[Any, str]:

@@ -1,4 +1,4 @@
-"""A kernel that several threads need at once is loaded only once."""
+"""A kernel that several threads need at once is loaded only once, and compiling one leaves numba usable."""
 
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -24,3 +24,22 @@ def test_concurrent_first_calls_load_kernel_once(monkeypatch):
         found = list(threads.map(lambda number: kernel(np.frombuffer(b"%d " % number, np.uint8), 0), range(1000, 1016)))
     assert found == [(4, number) for number in range(1000, 1016)]
     assert len(loads) == isinstance(kernel, Kernel)
+
+
+def list_squares(count):
+    squares = np.empty(count, np.int64)
+    for number in range(count):
+        squares[number] = number * number
+    return squares
+
+
+def find_last_square(count):
+    return list_squares(count)[-1]
+
+
+def test_a_users_own_numba_code_runs_after_a_kernel_was_compiled(monkeypatch, tmp_path):
+    import numba  # not during collection, since few tests need it
+
+    monkeypatch.setenv("SPLITBRAIN_KERNEL_CACHE", str(tmp_path))
+    assert Kernel(find_last_square, {})(5) == 16
+    assert numba.njit(list_squares)(4).tolist() == [0, 1, 4, 9]  # it shares numba's compiled np.empty with the kernel

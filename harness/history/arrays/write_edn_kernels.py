@@ -160,7 +160,7 @@ def _write_opening(buf, pos, out, out_pos, is_micro_op):  # type: ignore[no-unty
     return end + 1, out_pos + 1
 
 
-@njit(cache=True, nogil=True, _nrt=False)
+@njit(cache=True, nogil=True, _nrt=False, inline="never")  # a copy for each of its six uses would take a minute to compile
 def _write_value(buf, pos, out, out_pos, has_micro_ops):  # type: ignore[no-untyped-def]
     """Write any value. With `has_micro_ops` it is a list of micro-ops, whose names become keywords."""
     depth, is_map_bits = 0, 0  # a stack with one bit per open container: whether it is a map
