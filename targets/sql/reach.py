@@ -13,6 +13,7 @@ class Reach:
 
     unsafe: dict[str, str] = field(default_factory=dict)
     protective: set[str] = field(default_factory=set)  # the causes in `unsafe` that would harm only others
+    transient: set[str] = field(default_factory=set)  # those that a system also has while it starts
     risks: list[str] = field(default_factory=list)
     reaches: list[str] = field(default_factory=list)
     hidden: list[str] = field(default_factory=list)
@@ -24,6 +25,7 @@ class Reach:
         return survey._replace(
             unsafe="; ".join(self.unsafe),
             safe_on_copy=bool(self.unsafe) and self.protective.issuperset(self.unsafe),
+            may_be_starting=bool(self.unsafe) and self.transient.issuperset(self.unsafe),
             way_out="; ".join(dict.fromkeys(self.unsafe.values())) or survey.way_out,
             risk="; ".join(dict.fromkeys(self.risks)),
             reaches=tuple(dict.fromkeys(self.reaches)),

@@ -168,6 +168,7 @@ def test_missing_synchronous_standby_is_refused_and_a_cancelled_wait_is_no_succe
     undo = ["alter system reset all", "select pg_reload_conf()", "alter user clerk reset all"]
     with changed(shop.admin, [*change, "select pg_reload_conf()"], undo):
         wait_until(lambda: "no standby is connected" in survey(shop.url).unsafe)
+        assert survey(shop.url).may_be_starting
         shop.admin("checkpoint")  # the checkpointer passes the setting on to the sessions
         with pytest.raises(Indefinite, match="synchronous replication"):
             asyncio.run(write())

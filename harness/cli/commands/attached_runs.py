@@ -69,9 +69,10 @@ def _list_startups(project: ProjectReport, began: float, needs_health: bool, nee
     for container in filter(_is_starting_server, project.unknown):
         signs.append((f"the server in {container.name} is not running yet", container.started + scale_limit(STARTUP_LIMIT_S) - began))
     for system in project.systems:
+        is_unhealthy = system.wrong and system.answered and not system.unsafe
         if STARTING.search(system.wrong) or (system.silent and began - system.started < RECENT_START_S):
             signs.append((system.wrong, scale_limit(STARTUP_LIMIT_S)))
-        elif needs_health and system.wrong and system.answered and not system.unsafe:
+        elif system.may_be_starting or (needs_health and is_unhealthy):
             signs.append((system.wrong, system.started + scale_limit(UNHEALTHY_AGE_S) - began))
     if needs_system and not project.systems:
         signs += [(f"no server was detected in {each.name}", each.started + UNDETECTED_AGE_S - began) for each in project.unknown]

@@ -85,7 +85,7 @@ class SystemReport(msgspec.Struct):
     not_default  fault -> why the default leaves it out, although it endangers no data
     unpromised  the faults that the system need not survive
 
-    `reaches`, `hidden`, `risk`, `fails_over`, `free_connections` and `connections_per_client` are those of the `Survey`.
+    `reaches`, `hidden`, `risk`, `fails_over`, `may_be_starting`, `free_connections` and `connections_per_client` are those of the `Survey`.
     """
 
     target: str
@@ -123,6 +123,7 @@ class SystemReport(msgspec.Struct):
     not_default: dict[str, str] = {}
     unpromised: list[str] = []
     fails_over: bool = True
+    may_be_starting: bool = False
 
     def set_writes(self, target: Target, survey: Survey) -> None:
         """Record what a run writes, and what else that reaches."""
@@ -324,6 +325,7 @@ def _apply_survey(report: SystemReport, survey: Survey) -> None:
         report.suggested = ["clients" if kind == "partition" else kind for kind in report.suggested]
     report.holds, report.fails_over = survey.holds, survey.fails_over
     report.warnings, report.answered, report.unsafe = list(survey.warnings), True, bool(survey.unsafe)
+    report.may_be_starting = survey.may_be_starting
     report.wrong = survey.unsafe or (survey.trouble and f"{BROKEN_PREFIX}{survey.trouble}")
     report.way_out = report.wrong and (survey.way_out or ("test a copy of it" if survey.unsafe else REPAIR_HINT))
 

@@ -154,6 +154,7 @@ class Survey(NamedTuple):
     safe_on_copy  `unsafe` only protects others, and the run itself would work; a disposable copy is then tested all the same
     unsuitable  "kill" or "power" -> why the default must leave that fault out; it can still be named
     fails_over  False if nothing would replace a failed primary; the default then plays no episodes that wait for that
+    may_be_starting  `unsafe` can end once the rest of the system has started, so containers that are new are waited for
     """
 
     roles: Mapping[str, str] = {}
@@ -177,6 +178,7 @@ class Survey(NamedTuple):
     safe_on_copy: bool = False
     unsuitable: Mapping[str, str] = {}
     fails_over: bool = True
+    may_be_starting: bool = False
 
 
 def parse_start_time(text: object) -> float:
