@@ -1,5 +1,10 @@
 FROM debian:bookworm-slim
-RUN apt-get update && apt-get install -y --no-install-recommends postgresql && rm -rf /var/lib/apt/lists/*
+# The same layer as in ../../patroni, so that Docker builds it once. start.sh creates the database, so the package must not.
+RUN mkdir -p /etc/postgresql-common \
+ && echo 'create_main_cluster = false' > /etc/postgresql-common/createcluster.conf \
+ && apt-get update \
+ && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-confold postgresql \
+ && rm -rf /var/lib/apt/lists/*
 ENV PATH=/usr/lib/postgresql/15/bin:$PATH PGDATA=/var/lib/postgresql/data
 RUN install -d -o postgres -g postgres -m 700 $PGDATA
 COPY start.sh schema.sql /
