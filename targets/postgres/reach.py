@@ -122,7 +122,7 @@ class Inspection:
                     "no standby is connected that synchronous_standby_names lists, so the run's commits would hang, and hold their locks"
                 )
                 self._reach.unsafe[cause] = "start a synchronous standby first"
-                self._reach.transient.add(cause)
+                self._reach.may_be_starting = True
 
     async def _check_triggers(self) -> None:
         for name, source, is_sql, in_extension in await self._ask("which event triggers there are", TRIGGERS_SQL, is_risk=True):

@@ -13,19 +13,19 @@ class Reach:
 
     unsafe: dict[str, str] = field(default_factory=dict)
     protective: set[str] = field(default_factory=set)  # the causes in `unsafe` that would harm only others
-    transient: set[str] = field(default_factory=set)  # those that a system also has while it starts
     risks: list[str] = field(default_factory=list)
     reaches: list[str] = field(default_factory=list)
     hidden: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     free_connections: list[int] = field(default_factory=list)
+    may_be_starting: bool = False
 
     def add_to(self, survey: Survey) -> Survey:
         """Return the survey with these findings. What several servers report is said once."""
         return survey._replace(
             unsafe="; ".join(self.unsafe),
             safe_on_copy=bool(self.unsafe) and self.protective.issuperset(self.unsafe),
-            may_be_starting=bool(self.unsafe) and self.transient.issuperset(self.unsafe),
+            may_be_starting=self.may_be_starting,
             way_out="; ".join(dict.fromkeys(self.unsafe.values())) or survey.way_out,
             risk="; ".join(dict.fromkeys(self.risks)),
             reaches=tuple(dict.fromkeys(self.reaches)),

@@ -174,17 +174,25 @@ def test_only_a_new_container_that_is_silent_is_waited_for(system, capsys, age_s
     assert system.run("--compose", "shop") == waits and ("waiting up to" in capsys.readouterr().err) == waits
 
 
-@pytest.mark.parametrize("place", ["compose", "named"])
-@pytest.mark.parametrize(("age_s", "may_be_starting", "waits"), [(1, True, True), (3600, True, False), (1, False, False)])
-def test_refusal_is_put_off_only_if_a_new_system_may_outgrow_its_cause(system, place, age_s, may_be_starting, waits):
-    refusal = Survey(unsafe="no standby is connected", may_be_starting=may_be_starting)
-    system.started, system.answers = time.time() - age_s, [refusal, Survey()]
-    assert system.run(*system.places[place]) == waits
+NO_STANDBY = Survey(unsafe="no standby is connected", may_be_starting=True)
+in_containers = pytest.mark.parametrize("place", ["compose", "named"])
 
 
-def test_refusal_stands_if_its_cause_outlasts_the_wait(system):
-    system.started, system.answers = time.time(), [Survey(unsafe="no standby is connected", may_be_starting=True)]
-    assert not system.run("--compose", "shop", "-o", "ready_timeout=0.05")
+@in_containers
+@every_command
+@pytest.mark.parametrize(("age_s", "may_be_starting", "waits"), [(45, True, True), (61, True, False), (1, False, False)])
+def test_refusal_is_put_off_only_if_its_cause_may_be_a_recent_start(system, place, mode, age_s, may_be_starting, waits):
+    system.started, system.answers = time.time() - age_s, [NO_STANDBY._replace(may_be_starting=may_be_starting), Survey()]
+    assert system.run(*system.places[place], *mode) == waits
+
+
+@in_containers
+@every_command
+@pytest.mark.parametrize("later", [NO_STANDBY, UsageError("the check failed")], ids=["same", "failed"])
+def test_refusal_stands_unless_a_later_check_lifts_it(system, capsys, place, mode, later):
+    system.started, system.answers = time.time(), [NO_STANDBY, later]
+    assert not system.run(*system.places[place], *mode, "--yes", "-o", "ready_timeout=0.2")
+    assert NO_STANDBY.unsafe in capsys.readouterr().err.partition("error: ")[2]
 
 
 def test_new_system_is_waited_for_until_it_is_healthy_or_inspected_again_by_the_run(system):

@@ -173,6 +173,7 @@ def test_missing_synchronous_standby_is_refused_and_a_cancelled_wait_is_no_succe
         with pytest.raises(Indefinite, match="synchronous replication"):
             asyncio.run(write())
     wait_until(lambda: not survey(shop.url).unsafe)
+    assert not survey(shop.url).may_be_starting
 
 
 def test_connected_replica_does_not_stand_in_for_the_synchronous_standby(shop):

@@ -42,8 +42,10 @@ def await_startup(plan: Plan, inspect: Callable[[], ProjectReport], needs_health
     """Inspect the project until nothing in it seems to be starting, or the time is up. Return the last report.
 
     Without `needs_health`, an unhealthy system is not waited for, and without `needs_system`, neither is one that has not been detected.
+    A report that forbids a run stands until the systems answer again, because --yes would accept a check that has merely failed.
     """
     wait, began = StartupWait(read_ready_timeout(plan)), time.time()
+    forbidding: ProjectReport | None = None
     while True:
         try:
             project = inspect()
@@ -51,8 +53,12 @@ def await_startup(plan: Plan, inspect: Callable[[], ProjectReport], needs_health
             if not wait.should_retry(error.seen, scale_limit(STARTUP_LIMIT_S)):
                 raise
         else:
+            if any(system.unsafe for system in project.systems):
+                forbidding = project
+            elif project.systems and all(system.answered for system in project.systems):
+                forbidding = None
             if not any(wait.should_retry(*each) for each in _list_startups(project, began, needs_health, needs_system)):
-                return project
+                return forbidding or project
         time.sleep(STARTUP_POLL_S)
 
 
@@ -69,10 +75,11 @@ def _list_startups(project: ProjectReport, began: float, needs_health: bool, nee
     for container in filter(_is_starting_server, project.unknown):
         signs.append((f"the server in {container.name} is not running yet", container.started + scale_limit(STARTUP_LIMIT_S) - began))
     for system in project.systems:
-        is_unhealthy = system.wrong and system.answered and not system.unsafe
         if STARTING.search(system.wrong) or (system.silent and began - system.started < RECENT_START_S):
             signs.append((system.wrong, scale_limit(STARTUP_LIMIT_S)))
-        elif system.may_be_starting or (needs_health and is_unhealthy):
+        elif system.may_be_starting:
+            signs.append((system.wrong, system.started + scale_limit(STARTUP_LIMIT_S) - began))
+        elif needs_health and system.wrong and system.answered and not system.unsafe:
             signs.append((system.wrong, system.started + scale_limit(UNHEALTHY_AGE_S) - began))
     if needs_system and not project.systems:
         signs += [(f"no server was detected in {each.name}", each.started + UNDETECTED_AGE_S - began) for each in project.unknown]

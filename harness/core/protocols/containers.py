@@ -154,7 +154,7 @@ class Survey(NamedTuple):
     safe_on_copy  `unsafe` only protects others, and the run itself would work; a disposable copy is then tested all the same
     unsuitable  "kill" or "power" -> why the default must leave that fault out; it can still be named
     fails_over  False if nothing would replace a failed primary; the default then plays no episodes that wait for that
-    may_be_starting  `unsafe` can end once the rest of the system has started, so containers that are new are waited for
+    may_be_starting  a cause in `unsafe` can end once the whole system has started, so containers that are new are waited for
     """
 
     roles: Mapping[str, str] = {}
