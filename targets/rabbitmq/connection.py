@@ -266,7 +266,9 @@ class _AbortableTransport:
 
     def abort(self) -> None:
         if self._writer is not None:
-            self._writer.transport.abort()
+            # In Debian 12's Python 3.11.2, a TLS transport that was closed twice has lost its protocol. Later versions do nothing then.
+            with contextlib.suppress(AttributeError):
+                self._writer.transport.abort()
 
 
 def _convert_message(response: Any) -> Message | None:

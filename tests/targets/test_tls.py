@@ -8,12 +8,15 @@ import ssl
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.rabbitmq.connection import _AbortableTransport
 from splitbrain.targets.sql.tls import explain_tls_error
+from splitbrain.targets.tls import build_context
 from splitbrain.targets.zookeeper import topology
 from testkit.programs import require_program
 from tests.targets.tls_servers import NODE, get_refusal, make_site, make_target, real_server, write_and_read
@@ -89,6 +92,20 @@ async def test_required_client_certificate_is_reported_and_then_presented(name, 
         with pytest.raises(SetupError, match="does not answer"):  # this server speaks no protocol
             await make_target(name, **certificate(pki), ca=pki["ca.crt"]).survey(site)
     assert len(seen) >= 2 and seen[0]["subject"] == ((("organizationName", "client"),),)  # the client's own, then the probe's
+
+
+async def test_rabbitmq_client_can_abort_a_connection_that_its_library_has_closed(pki):
+    transport = _AbortableTransport(build_context({"tls": True}))
+    async with tls_server(pki, wants_certificate=False) as (site, _):
+        host, port = Access(NODE, site, {}, 1.0).endpoint(5671)
+        reader, writer = await transport.create(SimpleNamespace(host=host, port=port))
+        own_socket = writer.get_extra_info("socket")
+        writer.write(b"AMQP")
+        await reader.read()  # until the server hangs up
+        writer.close()
+        writer.close()
+        transport.abort()
+    assert own_socket.fileno() == -1
 
 
 async def test_certificate_of_other_ca_is_reported_on_either_side(pki):
