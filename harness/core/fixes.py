@@ -68,3 +68,20 @@ class Fix(msgspec.Struct, omit_defaults=True):
         """Return the fix as a verdict shows it."""
         advice = f"{self.says}. {self.action}"
         return f"{advice}. Cost: {self.cost}" if self.cost else advice
+
+
+class Override(msgspec.Struct, omit_defaults=True):
+    """What became of a run's fixes as a Compose override.
+
+    file       its name in the run's folder; "" if no fix could be written
+    command    the command that tests the project with it, and with the clients' fixes; "" if there is nothing to try
+    applied    the `action` of each fix that it makes
+    unapplied  the `action` of each other fix -> why it is not in the file
+    cautions   what needs care when it is applied to existing data, one sentence each
+    """
+
+    file: str = ""
+    command: str = ""
+    applied: list[str] = []
+    unapplied: dict[str, str] = {}
+    cautions: list[str] = []
