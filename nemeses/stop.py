@@ -21,8 +21,8 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import Failover, FaultCondition, Recovery
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
-from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.node_by_node import MAX_STEP_S
+from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane
+from splitbrain.nemeses.shared.node_by_node import MAX_STEP_S, choose_grace_s
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 
@@ -36,11 +36,12 @@ class Stop(Fault):
     title: ClassVar[str] = "services are stopped gracefully (SIGTERM), and restarted when the fault ends"
     options: ClassVar = {
         "limit": Option("10s", "how long a node may take to exit", bounds=(0.1, MAX_STEP_S), is_time=True),
+        "force": Option(False, "as `docker stop` does: wait for a container's stop_grace_period, and count a kill after it as a stop"),
     }
 
     def count_extra_seconds(self, params: Mapping[str, Any], view: View) -> float:
-        """Return the line's own limit."""
-        return float(params["limit"])
+        """Return the longest that a node may take to exit."""
+        return _choose_limit_s(view.nodes, params, view)
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose one node, the primary, or all nodes."""
@@ -48,7 +49,9 @@ class Stop(Fault):
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Stop the selected nodes; those that were down already also stay down until this ends."""
-        evidence = await plane.stop(token, targets, params["limit"])
+        evidence = await plane.stop(token, targets, _choose_limit_s(targets, params, view))
+        if params.get("force"):
+            evidence = await _accept_kills(evidence, view)
         nodes = evidence["nodes"]
         if not any(node["was_up"] for node in nodes.values()):
             await plane.undo(token)
@@ -62,3 +65,19 @@ class Stop(Fault):
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Start the nodes that no other fault keeps down."""
         return await undone(plane, token)
+
+
+def _choose_limit_s(nodes: Sequence[str], params: Mapping[str, Any], view: View) -> float:
+    if not params.get("force"):
+        return float(params["limit"])
+    return max(choose_grace_s(node, params, view) for node in nodes)
+
+
+async def _accept_kills(evidence: Evidence, view: View) -> Evidence:
+    """Return the evidence as verified if all nodes have exited. Each node's `graceful` still says whether it had to be killed."""
+    if evidence["in_place"] or view.cluster is None:
+        return evidence
+    for node in evidence["nodes"]:
+        if (await view.cluster.status(node)).running:
+            return evidence
+    return {**evidence, "in_place": True, "nodes": {node: {**each, "in_place": True} for node, each in evidence["nodes"].items()}}

@@ -26,7 +26,7 @@ def separate_exclusions(plan: Plan) -> None:
             )
         if name in wanted:
             raise UsageError(f"--nemesis both asks for {name} and leaves it out", way_out="remove one of them")
-    if not set(wanted) & set(defaults.NEMESIS_NAMES):
+    if not set(wanted) & {defaults.ASSESS, *defaults.NEMESIS_NAMES}:
         raise UsageError("a fault can be left out only of the default", way_out=f"--nemesis default,{','.join(plan.nemesis)}")
     plan.nemesis, plan.excluded_faults = wanted, excluded
 

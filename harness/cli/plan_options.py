@@ -17,6 +17,7 @@ from splitbrain.harness.cli.options import check_budget, check_seed
 from splitbrain.harness.cli.plan_fields import apply_options
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.cli.system_files import apply_file_defaults, check_origin, is_plan_file, is_system_file
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.compose_option import split_compose_files
 from splitbrain.harness.core.durations import check_limits
 from splitbrain.harness.core.errors import UsageError
@@ -40,6 +41,9 @@ def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
         plan.schedule = ""
     if to_apply & {"nemesis", "schedule"}:  # a recorded schedule says itself which of its faults the user named
         plan.chosen_faults, plan.excluded_faults = [], []
+    if "nemesis" in to_apply and plan.failure:  # the limits of an assessment's row suit no other faults
+        plan.failure, plan.round_limit = "", defaults.ROUND_LIMIT
+        plan.time_limit = plan.time_limit if "time_limit" in explicit else defaults.TIME_LIMIT
     separate_exclusions(plan)
     if "time_limit" in explicit:
         plan.round_limit = 0.0

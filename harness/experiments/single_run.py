@@ -112,11 +112,22 @@ def complete_run(run: Run, in_child: bool = True, meanwhile: Callable[[Path], No
 
 
 class HistoryRun:
-    """A run that records a history. Unless `confirmed`, a URL whose host is not loopback needs the user's consent."""
+    """A run that records a history. Unless `confirmed`, a URL whose host is not loopback needs the user's consent.
 
-    def __init__(self, setup: Setup, quiet: bool, confirmed: bool = False, decision: Decision | None = None) -> None:
+    `create_folder` takes the run's id, and gives it another folder than the usual one in the plan's store.
+    """
+
+    def __init__(
+        self,
+        setup: Setup,
+        quiet: bool,
+        confirmed: bool = False,
+        decision: Decision | None = None,
+        create_folder: Callable[[str], Path] | None = None,
+    ) -> None:
         self.setup, self.quiet, self.confirmed = setup, quiet, confirmed
         self.decision = decision
+        self._create_folder = create_folder
 
     def __reduce__(self) -> tuple[Callable[..., HistoryRun], tuple[object, ...]]:
         """A child that is not a fork gets the plan, and resolves it again."""
@@ -132,6 +143,8 @@ class HistoryRun:
             from splitbrain.harness.run.url_runs import admit_run
 
             admit_run(setup, run_id, self.confirmed)
+        if self._create_folder is not None:
+            return self._create_folder(run_id)
         folder = create_run_folder(Path(plan.store), plan, run_id, setup.target)
         if not self.quiet:
             _say(f"run {folder.name}, seed {plan.seed}")

@@ -19,7 +19,7 @@ from splitbrain.harness.store.toml_file import load_toml
 
 def settle_load_style(plan: Plan) -> None:
     """Give a plan with the default faults the extended load, unless it has a style."""
-    if not plan.load_style and "default" in plan.nemesis and not plan.schedule:
+    if not plan.load_style and "default" in plan.nemesis and not plan.schedule and not plan.failure:
         plan.load_style = "extended"
 
 
@@ -36,7 +36,12 @@ def accepts_loss(plan: Plan) -> bool:
 
 def choose_loss_workload(plan: Plan, workloads: Sequence[str]) -> str:
     """Return the first of a target's workloads that shows every lost write; "" if there is none, or no loss is accepted."""
-    return next((name for name in workloads if name in ("set", "write-once")), "") if accepts_loss(plan) else ""
+    return find_loss_workload(workloads) if accepts_loss(plan) else ""
+
+
+def find_loss_workload(workloads: Sequence[str]) -> str:
+    """Return the first of these workloads that shows every lost write, or ""."""
+    return next((name for name in workloads if name in ("set", "write-once")), "")
 
 
 def imply_set_options(plan: Plan, is_sweep: bool) -> Mapping[str, Any]:

@@ -11,11 +11,12 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.check.accepted_loss import WORKLOAD_HINT, CountsLosses
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.hazards import Hazards, assume_worst
 from splitbrain.harness.core.node_roles import expects_controllers
 from splitbrain.harness.core.options import read_options
-from splitbrain.harness.core.primary_support import explain_no_primary
+from splitbrain.harness.core.primary_support import can_name_primary, explain_no_primary
 from splitbrain.harness.core.protocols.capabilities import CasRegister, Directed, client_of, missing, own_name
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.points import POINT_EFFECT
@@ -29,6 +30,7 @@ from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.urls import URL_CLUSTER
 from splitbrain.harness.run.crashes.needs import explain_unpromised, list_crash_effects
 from splitbrain.harness.run.default_load import accepts_loss, choose_loss_workload, imply_set_options, may_add_removes, settle_load_style
+from splitbrain.harness.run.failures import Failure, Layout, design_failure
 from splitbrain.harness.run.operator_faults import find_reservations, list_hooks, restrict_mechanisms
 from splitbrain.harness.run.snapshot_watcher import check_snapshot_condition, transfers_snapshots
 from splitbrain.harness.run.status_sampler import list_invariants
@@ -113,6 +115,19 @@ class Setup(NamedTuple):
         """Return whether a failover is possible among this many nodes that hold data."""
         return members > 1 and self.target.elections
 
+    def describe_layout(self) -> Layout:
+        """Return the system's layout. An attached system that nothing has surveyed yet is taken to have the plan's number of nodes."""
+        admission = self.plan.admission
+        data_nodes = admission.topology.data_nodes if admission.topology is not None else self.plan.nodes
+        has_leader = can_name_primary(self.target) and set(admission.roles) != {"member"}  # as in Galera, where all nodes write
+        primaries = max(1, sum("primary" in role.split() for role in admission.roles)) if has_leader else 0
+        has_front = bool(self.plan.via) or self.application is not None
+        return Layout(data_nodes, primaries, self.target.elections and admission.fails_over, self.failover_s, has_front)
+
+    def design_failure(self) -> Failure:
+        """Return the plan's `failure`, as this system has it."""
+        return design_failure(self.plan.failure, self.describe_layout(), self.plan.rate)
+
     def schedule(self, nodes: Sequence[str], **known: Any) -> Any:
         """Return the driver of the plan's faults for these nodes. Raise UsageError for an impossible fault.
 
@@ -132,7 +147,10 @@ class Setup(NamedTuple):
             excluded=plan.excluded_faults,
             round_limit_s=plan.round_limit if plan.is_measured_in_episodes and not self.target.fixed_load else 0.0,
         )
-        if not plan.schedule:
+        if plan.failure and plan.has_only_default_faults:
+            failure = self.design_failure()
+            request = request._replace(episode={"name": plan.failure, "says": failure.says, "line": [failure.line]})
+        elif not plan.schedule:
             lines, nemesis = self.target.draw_faults(plan, nodes)  # the target samples some faults itself, and leaves the rest
             request = request._replace(lines=lines, nemesis=nemesis)
         if (topology := plan.admission.topology) is not None:
@@ -268,6 +286,8 @@ def check_faults(setup: Setup) -> frozenset[str]:
     for name in plan.nemesis:
         if name in ("default", "all"):  # the default mix
             continue
+        if name == defaults.ASSESS:
+            raise UsageError("an assessment is made only by a single `splitbrain run`", way_out="use --nemesis default")
         if not is_registered("faults", name) and not name.partition(":")[0].endswith(".py"):
             raise UsageError(f"unknown nemesis {name!r}", way_out=f"available: default, {', '.join(list_registered('faults'))}")
         find("faults", name)

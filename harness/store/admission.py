@@ -21,6 +21,7 @@ class Admission(msgspec.Struct, frozen=True):
     unsuitable          fault -> why a run on this system injects it only if the user names it
     fails_over          False if the survey has found nothing that would replace a failed primary
     topology            that of the surveyed nodes, for commands that choose episodes before a cluster is up
+    roles               those that the survey has found for the data nodes
     """
 
     inspected: bool = False
@@ -33,3 +34,4 @@ class Admission(msgspec.Struct, frozen=True):
     unsuitable: dict[str, str] = {}
     fails_over: bool = True
     topology: Topology | None = None
+    roles: tuple[str, ...] = ()

@@ -109,6 +109,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     env_file: list[str] = []  # this and the next are options of Compose, for a copy
     project_directory: str = ""
     named_path: str = ""  # the folder or single file that `compose` named, for which Compose may choose other `compose_files`
+    failure: str = ""  # for a row of an assessment: the only episode of the default (harness/run/failures.py)
 
     @property
     def attach(self) -> Attach:

@@ -89,6 +89,7 @@ class ScheduleDriver:
         self._episodes_limit_s = request.round_limit_s or request.time_limit_s
         file_lines, episodes = self._read_request(request, cluster)
         self.is_single_round = bool(episodes and request.round_limit_s)
+        self._is_one_failure = bool(request.episode)
         if self.is_single_round:
             self.time_limit_s = request.round_limit_s
             self._context = self._context._replace(time_limit_s=self.time_limit_s)
@@ -184,9 +185,20 @@ class ScheduleDriver:
         """Return the lines and the episodes of a schedule file or of the default, or else the lines that were given as data."""
         if request.schedule:
             return self._read_file(schedule_path(request.schedule), cluster)
+        if request.episode:
+            return [], self._read_only_episode(request.episode)
         if any(name in DEFAULT_MIX_NAMES for name in request.nemesis):
             return self._read_default(request, cluster)
         return read_lines(request.lines, "", self._context), []
+
+    def _read_only_episode(self, given: Mapping[str, Any]) -> list[Episode]:
+        """Return the episode that was given as data, or none if the gate refuses its faults."""
+        episode = Episode(given["name"], Path(given["name"]), given["line"], says=given["says"])
+        self._note_refused_options(episode.tables)
+        if missing := list_missing_faults(episode, self._context):
+            self.left_out_episodes = {episode.name: missing}
+            return []
+        return [episode]
 
     def _read_default(self, request: ScheduleRequest, cluster: ScheduleCluster) -> tuple[list[Line], list[Episode]]:
         """Return the lines and episodes of `--nemesis default`. On a copy, a blackout comes early."""
@@ -251,7 +263,7 @@ class ScheduleDriver:
             generated = self._generate_lines(request, cluster, permitted, is_alone=not (lines or episode_lines))
             lines += [_ensure_selection(line, members) for line in generated]
         lines = [_ensure_selection(line, members) if line.loose and uses_default_mix else line for line in lines]
-        if not request.schedule and not request.lines:
+        if not request.schedule and not request.lines and not request.episode:
             used = dict.fromkeys(line.fault for line in chain(lines, *episode_lines))
             kinds = [faults[kind] for kind in used if kind not in impossible and kind not in cluster.hooks]
             # A round may end long before its limit, so each service gets its turn within the usual time.
@@ -392,6 +404,8 @@ class ScheduleDriver:
         """Return what plays the episodes through the generator and accounts for them, or None if the schedule has none."""
         if not self._slots and not self.left_out_episodes:
             return None
+        if self._is_one_failure:  # measuring may repeat the first episode
+            stage = stage._replace(measures_failover=False)
         return EpisodePlayer(self._slots, self._context, stage, self.is_single_round)
 
     def recorded(self, ops: Iterable[Op], start_ns: int) -> str:

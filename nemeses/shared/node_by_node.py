@@ -42,10 +42,10 @@ async def delete_pods(plane: FaultPlane, nodes: Sequence[str], grace_s: float) -
 def count_turn_seconds(params: Mapping[str, Any], view: View) -> float:
     """Return the longest that `restart_in_turn` can take, if every node has a turn."""
     turn_s = MAX_PRIMARY_WAIT_S + START_ALLOWANCE_S + float(params["limit"]) + float(params["pause"])
-    return sum(turn_s + _choose_grace_s(node, params, view) for node in view.nodes)
+    return sum(turn_s + choose_grace_s(node, params, view) for node in view.nodes)
 
 
-def _choose_grace_s(node: str, params: Mapping[str, Any], view: View) -> float:
+def choose_grace_s(node: str, params: Mapping[str, Any], view: View) -> float:
     """Return how long a node may take to exit before it is killed."""
     grace_s = view.cluster.get_stop_grace_s(node) if view.cluster is not None else None
     if grace_s is None:
@@ -113,7 +113,7 @@ async def _restart_group(
     """Restart one group of nodes. Return the reason for a failure, or ""."""
     start = time.monotonic()
     limit_s = float(params["limit"])
-    grace_s = max(_choose_grace_s(node, params, view) for node in group)
+    grace_s = max(choose_grace_s(node, params, view) for node in group)
     if params["by"] == "delete":
         stop_evidence = await delete_pods(plane, group, grace_s)
         if not stop_evidence["in_place"]:

@@ -28,6 +28,7 @@ class ScheduleRequest(NamedTuple):
     chosen    the faults that Splitbrain chose for a run that was given none; `nemesis` and `schedule` do not make them the user's
     excluded  the faults that the user has ruled out
     round_limit_s  if not 0, episodes are played only once, and this replaces the time limit
+    episode   {"name", "says", "line"} of one episode that replaces all faults of the default
     """
 
     failover_s: float
@@ -42,6 +43,7 @@ class ScheduleRequest(NamedTuple):
     chosen: Sequence[str] = ()
     excluded: Sequence[str] = ()
     round_limit_s: float = 0.0
+    episode: Mapping[str, Any] = {}
 
 
 class ScheduleCluster(NamedTuple):

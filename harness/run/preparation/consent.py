@@ -69,6 +69,8 @@ def _describe_detection(decision: Decision, system: SystemReport) -> Iterator[st
             yield f"note: {service.title} is a cluster of an unknown system, and is not tested; see docs/guides/any-system.md"
     members = ", ".join(f"{row.name} ({row.role or 'node'})" for row in system.nodes)
     yield f"{system.title}: {members}"
+    if request.is_assessment:  # its table says what is left out
+        return
     if not request.is_series:  # no `run` command is equivalent to a series
         yield f"equivalent command: {format_decided_command(decision, system)}"
     if system.not_default and plan.has_only_default_faults:

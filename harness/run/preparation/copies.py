@@ -16,6 +16,10 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.schedule_commands import read_command_lines
 
 
+class _DataMissed(CopyDiscarded):
+    """The disks of a copy miss some of its data."""
+
+
 @contextlib.contextmanager
 def provide_copy(plan: Plan, is_application: bool = False) -> Iterator[None]:
     """Let the plan attach to a fresh copy during the block. Do nothing if it names no Compose files.
@@ -28,7 +32,7 @@ def provide_copy(plan: Plan, is_application: bool = False) -> Iterator[None]:
     _check_source(plan)
     if list_local_commands(plan.schedule) or plan.set_up:
         _say("note: your commands get the copy's COMPOSE_PROJECT_NAME and COMPOSE_FILE, but nothing confines them to it")
-    with contextlib.suppress(CopyDiscarded), _attach_to_copy(plan, is_application, plan.reuse_images):
+    with contextlib.suppress(_DataMissed), _attach_to_copy(plan, is_application, plan.reuse_images):
         # Scenarios have no disk faults, and the first copy of a series has looked for the data.
         if not is_application and not plan.reuse_images:
             _discard_if_data_is_missed(plan)
@@ -45,7 +49,7 @@ def provide_copy(plan: Plan, is_application: bool = False) -> Iterator[None]:
 
 
 def _discard_if_data_is_missed(plan: Plan) -> None:
-    """Set the plan's `found_data` and raise CopyDiscarded if another copy could have more of the data on its disks."""
+    """Set the plan's `found_data` and raise _DataMissed if another copy could have more of the data on its disks."""
     from splitbrain.harness.clusters.docker.copies.disks import can_have_more_disks
     from splitbrain.harness.clusters.docker.copies.disks_folders import select_mountable
     from splitbrain.harness.run.preparation.missed_data import find_missed_data
@@ -58,7 +62,7 @@ def _discard_if_data_is_missed(plan: Plan) -> None:
     plan.found_data = plan.found_data | mountable
     places = ", ".join(f"{service} has data in {' and '.join(folders)}" for service, folders in mountable.items())
     _say(f"note: {places}, which its disks missed, so the copy is started again; a volume there in your file saves that time")
-    raise CopyDiscarded
+    raise _DataMissed
 
 
 @contextlib.contextmanager

@@ -61,6 +61,7 @@ def decide(request: Request, facts: Facts) -> Decision:
     plan = msgspec.structs.replace(
         given,
         nemesis=nemesis,
+        failure="" if request.is_series else given.failure,  # a series has schedules of its own
         target_options=_choose_target_options(request, facts, given.target, system),
         time_limit=_choose_time_limit(request, system),
         round_limit=_choose_round_limit(request, nemesis),
@@ -87,11 +88,15 @@ def _find_risk(facts: Facts, system: SystemReport | None) -> str:
     return system.risk
 
 
-def _choose_nemesis(request: Request, facts: Facts, given: Plan) -> list[str]:
+def implies_default_faults(target: str, facts: Facts) -> bool:
     """A system file or an application gets the default faults, as a detected system does. Another named target gets none."""
+    return not target or has_toml_suffix(target) or facts.database is not None
+
+
+def _choose_nemesis(request: Request, facts: Facts, given: Plan) -> list[str]:
     if given.nemesis or given.schedule or not request.leaves_open("nemesis"):  # --nemesis "" asks for no faults
         return given.nemesis
-    return ["default"] if has_toml_suffix(given.target) or facts.database is not None else []
+    return ["default"] if implies_default_faults(given.target, facts) else []
 
 
 def _choose_target_options(request: Request, facts: Facts, target: str, system: SystemReport | None) -> dict[str, Any]:
@@ -181,6 +186,7 @@ def _admit(request: Request, facts: Facts, system: SystemReport | None) -> Admis
         unsuitable=system.not_default,
         fails_over=system.fails_over,
         topology=system.topology,
+        roles=tuple(row.role for row in system.list_data_nodes()),
     )
 
 

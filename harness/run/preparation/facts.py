@@ -10,6 +10,7 @@ from functools import partial
 import msgspec
 
 from splitbrain.harness.clusters.entry_points import parse_via
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.registry import find
@@ -89,7 +90,7 @@ def _check_request(plan: Plan) -> None:
         return
     if plan.workload:
         find("workloads", plan.workload)
-    for name in set(plan.nemesis) - {"default", "all"}:
+    for name in set(plan.nemesis) - {defaults.ASSESS, *defaults.NEMESIS_NAMES}:
         find("faults", name)
 
 

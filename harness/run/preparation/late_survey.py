@@ -58,7 +58,9 @@ def _follow(decision: Decision, setup: Setup) -> None:
         plan.admission = msgspec.structs.replace(plan.admission, hazards=decided.admission.hazards)
         return
     plan.admission = msgspec.structs.replace(decided.admission, warned=plan.admission.warned)
-    plan.concurrency, plan.time_limit = decided.concurrency, decided.time_limit
+    plan.concurrency = decided.concurrency
+    if not decision.request.is_assessment:  # that gives each of its runs a limit
+        plan.time_limit = decided.time_limit
     failover_s = decided.target_options.get("T")
     if failover_s is not None and failover_s != plan.target_options.get("T"):
         plan.target_options["T"] = failover_s

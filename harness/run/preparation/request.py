@@ -16,6 +16,7 @@ class Request(msgspec.Struct, frozen=True):
     is_series      it is for the many runs of `search` or `shrink`
     confirmed      the user has given --yes
     other_options  the words to append to each suggested command
+    is_assessment  it is for the runs on one service of an assessment
     """
 
     plan: Plan
@@ -24,6 +25,7 @@ class Request(msgspec.Struct, frozen=True):
     is_series: bool = False
     confirmed: bool = False
     other_options: tuple[str, ...] = ()
+    is_assessment: bool = False
 
     def leaves_open(self, option: str) -> bool:
         """Return whether Splitbrain may choose this option's value."""

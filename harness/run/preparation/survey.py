@@ -79,6 +79,7 @@ class NodeRow(msgspec.Struct):
     version: str = ""
     service: str = ""
     data_folders: tuple[str, ...] = ()
+    serves: bool = True
 
 
 class Preview(msgspec.Struct, frozen=True):
@@ -170,6 +171,10 @@ class SystemReport(msgspec.Struct):
     def placed_name(self) -> str:
         """Its name and its containers, which tell it from another system of the same product."""
         return f"{self.system} in {', '.join(row.name for row in self.nodes)}"
+
+    def list_data_nodes(self) -> list[NodeRow]:
+        """Return its nodes without Sentinels, arbiters and helper systems."""
+        return [row for row in self.nodes if row.serves] or self.nodes
 
     def set_writes(self, target: Target, survey: Survey) -> None:
         """Record what a run writes, and what else that reaches."""
@@ -339,6 +344,7 @@ async def _inspect_system(
     rows = [NodeRow(node.name, node.label, system.instances[node.name].role, system.instances[node.name].version) for node in nodes]
     for row in rows:
         row.service = environment.seen[row.node].service
+        row.serves = system.instances[row.node].serves
     report = SystemReport(system.target, system.title, rows, serving=sum(each.serves for each in system.instances.values()))
     report.hazards = assess_survey(cls, None)  # until the survey has succeeded
     deadline = Deadline(INSPECT_TIMEOUT_S)
