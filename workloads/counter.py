@@ -20,6 +20,7 @@ from splitbrain.harness.core.protocols.capabilities import Counter
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.workloads.expected_values import ExpectedSum
 from splitbrain.workloads.final_reads import insist, on_every_node
 
 MAX_AMOUNT = 5
@@ -56,6 +57,10 @@ class CounterWorkload(Workload):
     def final(self) -> Any:
         """Read the counter on every node, with retries."""
         return on_every_node(self.context.nodes, self.context.concurrency, lambda node: [insist({"f": "read", "node": node})])
+
+    def expect_writes(self) -> ExpectedSum:
+        """Expect the sum of the acknowledged adds."""
+        return ExpectedSum()
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""

@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.capabilities import Counter
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.workloads.expected_values import ExpectedElements
 from splitbrain.workloads.final_reads import insist, on_every_node
 
 BASE = 8  # a deposit may be counted up to seven times before its digit overflows into the next one
@@ -64,6 +65,10 @@ class EventsWorkload(Workload):
             return [insist({"f": "read", "value": {"key": key, "value": None}, "node": node}, tries=5) for key in self.used]
 
         return on_every_node(self.context.nodes, self.context.concurrency, reads) if self.used else None
+
+    def expect_writes(self) -> ExpectedElements:
+        """Expect each acknowledged deposit."""
+        return ExpectedElements()
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""

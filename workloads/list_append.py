@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.capabilities import InteractiveTransactio
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.workloads.expected_values import ExpectedAppends
 from splitbrain.workloads.final_reads import insist, on_every_node
 from splitbrain.workloads.interactive import run_in_transaction
 from splitbrain.workloads.roles import Roles, reserve_readers
@@ -92,6 +93,10 @@ class ListAppendWorkload(Workload):
     def estimate_final_s(self) -> float:
         """Allow for the keys of a long run."""
         return max(0, len(self.used) - MAX_FINAL_KEYS) * FINAL_READ_S_PER_KEY
+
+    def expect_writes(self) -> ExpectedAppends:
+        """Expect each committed append."""
+        return ExpectedAppends()
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""

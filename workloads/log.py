@@ -5,7 +5,7 @@ Ops        send [["send", topic, n -> [offset, n]]]; poll [["poll" -> {topic: [[
 Values     count from 0 within each topic; with max_writes_per_key a new topic replaces one that has had that many
 Load       every client sends and polls. A new client, and one whose last op failed, first selects its topics; now and then others select
            theirs again, which makes a group rebalance
-Final      on every node all topics are polled from the beginning to the end
+Final      on every node all topics are polled from the beginning to the last acknowledged offset
 Checker    log: values that were lost, never sent, skipped, reordered or duplicated
 Needs      Log; with txn=true TransactionalLog
 """
@@ -15,20 +15,20 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, lift
+from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Log, TransactionalLog
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
-from splitbrain.workloads.final_reads import MAX_TRIES, on_every_node
+from splitbrain.workloads.final_polls import FROM_START, ExpectedRecords, PollToEnd
+from splitbrain.workloads.final_reads import on_every_node
 from splitbrain.workloads.interactive import Steps, run_steps
 
 RESELECT_SHARE = 0.02  # fraction of ops that select a client's topics again
 MAX_TXN_LENGTH = 4  # micro-ops of a transaction
 TOPICS_PER_FINAL_POLL = 20  # topics that one final poll asks for, if topics are replaced
-FROM_START = {"seek_to_beginning": True}
 
 
 class LogWorkload(Workload):
@@ -71,9 +71,13 @@ class LogWorkload(Workload):
         size = TOPICS_PER_FINAL_POLL if self.most_writes else len(topics)
 
         def polls(node: str) -> list[Generator]:
-            return [_PollToEnd(topics[start : start + size], node) for start in range(0, len(topics), size)]
+            return [PollToEnd(topics[start : start + size], node) for start in range(0, len(topics), size)]
 
         return on_every_node(self.context.nodes, self.context.concurrency, polls)
+
+    def expect_writes(self) -> ExpectedRecords:
+        """Expect each acknowledged record on every node."""
+        return ExpectedRecords(self)
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""
@@ -116,30 +120,6 @@ def _assign_from_start(client: Any, op: Op) -> Steps:
     yield client.assign(op.value, ext=op.ext)
     for topic in op.value:
         yield client.seek(topic, 0)
-
-
-class _PollToEnd(Generator):
-    """Polls until nothing more arrives. After a failure it starts over, because the next client has no topics assigned."""
-
-    __slots__ = ("assigned", "node", "topics", "tries")
-
-    def __init__(self, topics: tuple[str, ...], node: str, tries: int = MAX_TRIES, assigned: bool = False) -> None:
-        self.topics, self.node, self.tries, self.assigned = topics, node, tries, assigned
-
-    def op(self, ctx: Context) -> tuple[Any, Any]:
-        if not self.tries:
-            return None, None
-        assign = {"f": "assign", "value": list(self.topics), "node": self.node, "ext": FROM_START}
-        op, _ = lift({"f": "poll", "value": [["poll"]], "node": self.node} if self.assigned else assign).op(ctx)
-        return op, self
-
-    def update(self, ctx: Context, event: Op) -> Generator:
-        if event.type == INVOKE or event.node != self.node:
-            return self
-        if event.type != OK:
-            return _PollToEnd(self.topics, self.node, self.tries - 1)
-        # An empty poll means that the end is reached; setting `tries` to 0 stops the generator.
-        return _PollToEnd(self.topics, self.node, self.tries if event.f == "assign" or event.value[0][1] else 0, assigned=True)
 
 
 class _Settings(NamedTuple):

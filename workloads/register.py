@@ -33,6 +33,7 @@ from splitbrain.harness.core.protocols.capabilities import CasRegister, Register
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.workloads.expected_values import ExpectedLatestValues
 from splitbrain.workloads.final_reads import SLOWEST_READ_S, insist, on_every_node, read_keys_on_every_node
 from splitbrain.workloads.lasting_keys import LastingKeys
 from splitbrain.workloads.roles import Roles
@@ -171,6 +172,10 @@ class RegisterWorkload(Workload):
 
     def _list_lasting_keys(self) -> list[str]:
         return [key for key in self.used if key.startswith(self.sparse_prefix)] if self.lasting else []
+
+    def expect_writes(self) -> ExpectedLatestValues:
+        """Expect each key's last acknowledged write."""
+        return ExpectedLatestValues()
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""

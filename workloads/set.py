@@ -27,6 +27,7 @@ from splitbrain.harness.core.protocols.capabilities import RemovableSet, Set
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.workloads.expected_values import ExpectedElements
 from splitbrain.workloads.final_reads import MAX_TRIES, SLOWEST_READ_S, insist, on_every_node, read_keys_on_every_node
 from splitbrain.workloads.removals import GOLDEN_RATIO, Removals
 from splitbrain.workloads.roles import STRICT_MODELS, Roles
@@ -138,6 +139,10 @@ class SetWorkload(Workload):
     def estimate_final_s(self) -> float:
         """Allow for one slow read of each set on each node."""
         return len(self.used) * len(self.context.nodes) * SLOWEST_READ_S
+
+    def expect_writes(self) -> ExpectedElements:
+        """Expect each acknowledged add and remove."""
+        return ExpectedElements()
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""

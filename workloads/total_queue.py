@@ -19,11 +19,12 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Indefinite
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, any_of, on_threads, phases
-from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
+from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import AckQueue, Queue, Result
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.protocols.expected_writes import ExpectedDeliveries
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import insist, on_every_node
 from splitbrain.workloads.interactive import Steps, run_steps
@@ -59,6 +60,10 @@ class TotalQueueWorkload(Workload):
     def final(self) -> Any:
         """Drain the queue on every node, with retries."""
         return on_every_node(self.context.nodes, self.context.concurrency, lambda node: [insist({"f": "drain", "node": node})])
+
+    def expect_writes(self) -> ExpectedDeliveries:
+        """Expect each acknowledged element to come out."""
+        return _QueuedElements(self)
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""
@@ -142,6 +147,37 @@ class AckQueueWorkload(TotalQueueWorkload):
             return super().complete(op, answer)
         self.unacknowledged.pop(int(op.process) % self.context.concurrency, None)
         return Completion(value=op.value)
+
+
+class _QueuedElements(ExpectedDeliveries):
+    """The acknowledged elements that have not left the queue."""
+
+    def __init__(self, workload: TotalQueueWorkload) -> None:
+        self._workload = workload
+        self._enqueued: set[Any] = set()
+        self._taken: set[Any] = set()
+        self._crashed_dequeues = 0  # each may have taken one
+
+    def observe(self, op: Op) -> None:
+        if op.type in (INVOKE, FAIL):
+            return
+        if op.f == "ack":
+            self._taken.add(op.value)
+        elif op.type == INFO:
+            if op.f == "dequeue":
+                self._crashed_dequeues += 1
+        elif op.f == "enqueue":
+            self._enqueued.add(op.value)
+        elif op.f == "drain":
+            self._taken.update(op.value)
+        elif not self._workload.acks:
+            self._taken.add(op.value)
+
+    def count_missing(self) -> int:
+        return max(0, len(self._enqueued - self._taken) - self._crashed_dequeues)
+
+    def consume_further(self) -> Any:
+        return self._workload.final()
 
 
 def _match_thread(thread: int) -> Any:

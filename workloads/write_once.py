@@ -23,6 +23,7 @@ from splitbrain.harness.core.protocols.capabilities import Register
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.conditions import ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.workloads.expected_values import ExpectedElements
 from splitbrain.workloads.roles import Roles, reserve_readers
 
 RETRY_PAUSE_NS = 500_000_000
@@ -69,6 +70,10 @@ class WriteOnceWorkload(Workload):
     def estimate_final_s(self) -> float:
         """Allow for one slow read of each key on each node."""
         return len(self.sent) * len(self.context.nodes) * SLOWEST_READ_S
+
+    def expect_writes(self) -> ExpectedElements:
+        """Expect each acknowledged key."""
+        return ExpectedElements()
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""

@@ -21,6 +21,9 @@ class FinalWaitResult(msgspec.Struct):
     how     how lag was detected: "in_sync" (the target reported it), "replicas" (their dumps were compared), "reads" (they were repeated)
     ended   "in-sync", "standstill" (nodes still differed, and nothing changed any more), or "limit"
     behind  node -> what it still lacked when last asked; if the wait ended in sync, the nodes that it waited for
+
+    If the reads looked for late writes, `arrived` counts those that came, and `missing` those that did not. With `arriving`, some were
+    still coming at the end.
     """
 
     how: str
@@ -28,6 +31,9 @@ class FinalWaitResult(msgspec.Struct):
     limit_s: float
     ended: str
     behind: dict[str, str] = {}
+    arrived: int = 0
+    missing: int = 0
+    arriving: bool = False
 
 
 def get_expired_limit_s(wait: Mapping[str, Any]) -> float | None:
@@ -53,6 +59,11 @@ def describe_final_wait(wait: Mapping[str, Any]) -> list[str]:
     limit = f"{wait['limit_s']:g} s, the limit (--final-wait)"
     if wait["ended"] == STANDSTILL:
         return [f"gave up after {waited}, as the nodes still differed and made no progress; {suggest_full_wait(wait)}"]
+    if wait.get("missing"):
+        state = "were still arriving" if wait["arriving"] else "had stopped arriving" if wait["arrived"] else "did not arrive"
+        return [f"final reads were repeated for {limit}; missing writes {state}"]
+    if wait.get("arrived") and wait["ended"] == IN_SYNC:
+        return [f"final reads were repeated for {waited}, until all late writes had arrived"]
     if wait["how"] == "reads":
         ending = f"{waited}, until all nodes agreed" if wait["ended"] == IN_SYNC else f"{limit}; nodes still differed"
         return [f"final reads were repeated for {ending}"]

@@ -1,18 +1,24 @@
 """Keeps the load going after the final heal until the clients are served again.
 
 Nodes may be ready well before the system accepts writes, or before a proxy has found the new primary. Without this wait, a history could
-not tell a slow recovery from none.
+not tell a slow recovery from none. Old connections prove too little: they may lead to a node that a new client, which asks a service
+such as Sentinel, is not sent to.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from typing import NamedTuple
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, NamedTuple
 
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
+from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, RETRY_INTERVAL_S
 from splitbrain.harness.core.service import get_recovery_allowance_s, is_answer, is_read_only_txn
-from splitbrain.harness.core.util.deadlines import Deadline
+from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
+from splitbrain.harness.core.util.user_code import call_hook
+from splitbrain.harness.run.attached_load import SERVER_FULL
+from splitbrain.harness.run.client_worker import ClientWorker
 
 POLL_S = 0.1
 SILENT_POLLS = 20  # a shorter wait is not worth a message
@@ -39,6 +45,7 @@ class ClientRecovery:
         self._idle_ns = round(max(MIN_IDLE_S, 2 * op_timeout_s) * 1e9)
         self._min_wait_s = get_recovery_allowance_s(failover_s) + op_timeout_s + MARGIN_S
         self._has_faults = False
+        self.has_given_up = False  # `wait` has used up its time
         self._served_at: dict[_Request, int] = {}
         self._asked_at: dict[_Request, int] = {}  # only those that have not been answered since
 
@@ -79,6 +86,42 @@ class ClientRecovery:
             if polls == SILENT_POLLS:
                 say(f"the nodes are ready; waiting up to {deadline.limit_s:.0f} s for {' and '.join(awaited)} to succeed again")
             await asyncio.sleep(POLL_S)
+        self.has_given_up = not deadline.left()
+
+
+class OpenOnly(Workload):
+    """Sends nothing, so that an op succeeds if its client opens."""
+
+    def apply(self, client: Any, op: Op) -> None:
+        """Do nothing."""
+
+
+async def probe_route(workers: Sequence[ClientWorker]) -> str:
+    """Return "" if one of these new workers of `OpenOnly` can open its client, else why not."""
+    problem = ""
+    for worker in workers:
+        op = Op(-1, 0, 0, INVOKE, "open", None)
+        try:
+            async with asyncio.timeout(scale_limit(PROBE_TIMEOUT_S)):
+                opened = await (call_hook(worker.invoke, op) if worker.blocking else worker.invoke(op))
+            problem = str(opened.error or "").removeprefix("no-client: ")
+        except TimeoutError:
+            problem = "no answer"
+        finally:
+            await worker.close()
+        if not problem or SERVER_FULL.search(problem):
+            return ""
+    return problem
+
+
+async def await_route(probe: Callable[[], Awaitable[str]], limit_s: float, say: Callable[[str], None], stop: asyncio.Event) -> None:
+    """Return once a new client can connect, the time is up, or the run is stopped."""
+    deadline, is_announced = Deadline(limit_s, fixed=True), False
+    while deadline.left() and not stop.is_set() and (problem := await probe()):
+        if not is_announced:
+            say(f"the nodes are ready; waiting up to {limit_s:.0f} s until a new client can connect: {problem}")
+            is_announced = True
+        await asyncio.sleep(RETRY_INTERVAL_S)
 
 
 def _list_requests(op: Op) -> list[_Request]:

@@ -2,11 +2,12 @@
 
 A replica in the middle of a full resync lacks thousands of writes that are all safe, and has them a moment later. There are three ways to
 wait, in order of preference: poll the target's `in_sync` hook, compare dumps of the replicas (`convergence.py`), or repeat the final reads
-while nodes disagree.
+while nodes disagree. Where late data is allowed, reads that lack acknowledged writes are repeated too, even if all nodes agree.
 
 Waiting hides no anomaly. Data that is on no node is still reported as lost, and data that the first read misses and a later one has is
 reported as a stale read. The wait is limited by --final-wait and appears in the report. The last two ways also give up when nothing changes
 any more, unless the run is *patient*: the user chose that limit, or the promise is identical replicas or eventual consistency.
+The wait for missing writes is always patient, since a retry may follow a long back-off.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from splitbrain.harness.core.not_leader import NOT_LEADER, is_not_leader
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
+from splitbrain.harness.run.late_writes import Arrivals, LateWrites
 
 ASK_EVERY_S, ANSWER_LIMIT_S = 0.2, 5.0
 REPLICAS_STALL_S = 2.0  # without progress for so long, the wait for replicas ends
@@ -105,14 +107,17 @@ async def wait_until_replicas_equal(
 class FinalAnswers:
     """Collects each node's answer to each read of the final phase. A read is identified by the JSON of its `f` and `value`."""
 
-    def __init__(self, read_only: frozenset[str]) -> None:
-        self.read_only = read_only
+    def __init__(self, read_only: frozenset[str], late_writes: LateWrites | None = None, down: frozenset[str] = frozenset()) -> None:
+        self.read_only, self._late_writes = read_only, late_writes or LateWrites()
+        self._down = down  # the nodes that did not recover, and so will not catch up
+        self._missing: dict[Hashable, dict[str, int]] = {}  # read -> node -> the number of writes that its answer lacks
         self.given: dict[Hashable, dict[str, Hashable]] = {}  # read -> node -> hash of its answer, or None if it has not answered
         self._fields: dict[Hashable, dict[str, Any]] = {}  # read -> the fields of its invocation, for repeating it
         self._open: dict[Any, tuple[bytes, str]] = {}  # process -> (its pending read, the node that was asked)
 
     def observe(self, op: Op) -> None:
         """Record an op of the final phase."""
+        self._late_writes.observe_final(op)
         if op.type == INVOKE:
             if op.node is not None and (op.f in self.read_only or _is_read_only_txn(op.value)):
                 read_id = _canonical_json([op.f, op.value])
@@ -123,15 +128,33 @@ class FinalAnswers:
             read_id, node = pending
             if op.type == OK:
                 self.given[read_id][node] = hash(_canonical_json(_sort_lists(op.value)))
+                self._missing.setdefault(read_id, {})[node] = self._late_writes.count_missing_in(op)
             elif is_not_leader(op.error):
                 self.given[read_id][node] = NOT_LEADER
+                self._missing.get(read_id, {}).pop(node, None)
+            elif node in self._down:
+                self.given[read_id].pop(node, None)
+                self._missing.get(read_id, {}).pop(node, None)
+
+    def count_missing(self) -> int:
+        """Return how many acknowledged writes are awaited. For each read, the node that lacks most counts."""
+        return sum(map(self._count_missing_in, self._missing)) + self._late_writes.count_undelivered()
+
+    def _count_missing_in(self, read_id: Hashable) -> int:
+        return max(self._missing.get(read_id, {}).values(), default=0)
 
     def find_disagreements(self) -> dict[Hashable, dict[str, Hashable]]:
-        """Return the reads that nodes answered differently, or that only some of them answered."""
-        return {read_id: dict(by_node) for read_id, by_node in self.given.items() if _is_disputed(set(by_node.values()))}
+        """Return the reads that nodes answered differently, that only some of them answered, or that lack acknowledged writes."""
+        return {
+            read_id: dict(by_node)
+            for read_id, by_node in self.given.items()
+            if _is_disputed(set(by_node.values())) or self._count_missing_in(read_id)
+        }
 
     def build_retries(self, disputed_reads: Mapping[Hashable, Mapping[str, Hashable]], threads: int) -> gen.Generator:
-        """Return a generator that repeats these reads on each node, distributed over the threads."""
+        """Return a generator that repeats these reads on each node, distributed over the threads, or that consumes further."""
+        if self._late_writes.count_undelivered():
+            return self._late_writes.consume_further()
         nodes = sorted({node for by_node in disputed_reads.values() for node in by_node})
         reads_by_thread: list[list[gen.Generator]] = [[] for _ in range(min(threads, len(nodes)))]
         # Deal the nodes out to the threads in turn. All reads of one node go to one thread.
@@ -150,27 +173,32 @@ async def repeat_final_reads(
     limit_s: float,
     is_patient: Callable[[], bool],
 ) -> FinalWaitResult:
-    """Repeat the final reads on which nodes disagree, until they agree, nothing changes any more, or the time is up.
+    """Repeat final reads until the nodes agree and no write is missing, nothing changes any more, or the time is up.
 
     The callback runs a generator for at most the given number of seconds.
     """
     begun = last_progress = time.monotonic()
     disputed, pause_s = answers.find_disagreements(), PAUSE_S
-    is_resolving = False
-    while disputed:
+    arrivals = Arrivals(answers.count_missing())
+    is_resolving, ended = False, IN_SYNC
+    while disputed or arrivals.missing:
         now = time.monotonic()
-        stalled = now - last_progress >= READS_STALL_S and not is_patient()
+        stalled = now - last_progress >= READS_STALL_S and not is_patient() and not arrivals.missing
         if stalled or (now - begun >= limit_s and not is_resolving):
             ended = LIMIT if now - begun >= limit_s else STANDSTILL
-            return FinalWaitResult("reads", round(now - begun, 2), limit_s, ended)
+            break
         await asyncio.sleep(min(pause_s, max(0.0, limit_s - (now - begun))))
-        await run_reads(answers.build_retries(disputed, threads), max(READS_STALL_S, limit_s - (time.monotonic() - begun)))
+        round_limit_s = max(READS_STALL_S, limit_s - (time.monotonic() - begun))
+        await run_reads(answers.build_retries(disputed, threads), round_limit_s)
         previously_disputed, disputed, pause_s = disputed, answers.find_disagreements(), min(2 * pause_s, MAX_PAUSE_S)
+        arrivals.note(answers.count_missing())
         # The limit may have cut a round of many reads short. Those that it did not reach must not keep an answer from before the wait.
-        is_resolving = len(disputed) < len(previously_disputed)
+        # But a backlog may shrink for hours, and what it still holds is reported as undecided.
+        is_resolving = len(disputed) < len(previously_disputed) and not arrivals.is_arriving()
         if disputed != previously_disputed:
             last_progress = time.monotonic()
-    return FinalWaitResult("reads", round(time.monotonic() - begun, 2), limit_s, IN_SYNC)
+    waited_s = round(time.monotonic() - begun, 2)
+    return FinalWaitResult("reads", waited_s, limit_s, ended, {}, arrivals.arrived, arrivals.missing, arrivals.is_arriving())
 
 
 def _is_disputed(answers: set[Hashable]) -> bool:

@@ -42,13 +42,14 @@ from splitbrain.harness.core.protocols.points import TRACER_LOST
 from splitbrain.harness.core.protocols.schedule import EPISODES_EVENT, RECOVERED, SERVED, SNAPSHOT_TAKEN, EpisodeStage
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.core.service import get_recovery_allowance_s
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.write_samples import IS_SAMPLING
 from splitbrain.harness.run.active_faults import ActiveFaults
 from splitbrain.harness.run.application import Application
 from splitbrain.harness.run.attached_load import FailureWatch, is_any_server_full, recover_without_clients
 from splitbrain.harness.run.call_log import store_calls
-from splitbrain.harness.run.client_recovery import ClientRecovery
+from splitbrain.harness.run.client_recovery import ClientRecovery, OpenOnly, await_route, probe_route
 from splitbrain.harness.run.client_restarts import ClientRestarts
 from splitbrain.harness.run.client_routes import ClientRoutes
 from splitbrain.harness.run.client_worker import BACK_OFF_MAX_S, LOAD_BACK_OFF_MAX_S, ClientWorker
@@ -308,7 +309,16 @@ class LoadDriver:
             unrecovered = [*unrecovered, *await self.application.await_recovery(self.primaries, self.view.say, self.stop_load)]
         if self.is_loading and not unrecovered and not self.fixed_load:
             await self.client_recovery.wait(float(self.target.opt["ready_timeout"]), self.view.say, self.stop_load)
+        if not unrecovered and self._may_still_fail_over() and self.target.network is None:
+            await await_route(self._probe_route, float(self.target.opt["ready_timeout"]), self.view.say, self.stop)
         return unrecovered
+
+    def _may_still_fail_over(self) -> bool:
+        """Return whether there were faults, and the clients have not already waited in vain for the system to recover."""
+        return self._may_probe() and self.active_faults.last_injection_ns is not None and not self.client_recovery.has_given_up
+
+    async def _probe_route(self) -> str:
+        return await probe_route(self._make_sampling_workers(OpenOnly(self.workload.context)))
 
     @contextlib.contextmanager
     def _mark_load(self) -> Iterator[None]:
@@ -334,12 +344,13 @@ class LoadDriver:
         finally:
             sampling.cancel()
 
-    def _make_sampling_workers(self) -> list[ClientWorker]:
+    def _make_sampling_workers(self, workload: Workload | None = None) -> list[ClientWorker]:
         def open_client(node: str) -> Any:
             return self.setup.client(self.loaded.access(node)._replace(session={IS_SAMPLING: True}))
 
         nodes = [] if self.is_paused else self.serving
-        return [ClientWorker(self.workload, open_client, node, is_blocking(self.loaded.target.client_class())) for node in nodes]
+        blocking = is_blocking(self.loaded.target.client_class())
+        return [ClientWorker(workload or self.workload, open_client, node, blocking) for node in nodes]
 
     def _note_client_activity(self, node: str) -> None:
         """Tell the fault backend that a client of this node is about to act."""
@@ -467,7 +478,10 @@ class LoadDriver:
             return
         await self.final.await_replicas(self.healer.unrecovered, self.running if self.application else None)
         self._enter_phase("final")
-        await self.final.read(interpreter)
+        outage_s = 0.0
+        if self.plan.final_wait and self._may_still_fail_over():
+            outage_s = max(self.plan.final_wait, get_recovery_allowance_s(self.setup.failover_s))
+        await self.final.read(interpreter, outage_s)
         if not self.stop.is_set():
             await self.rejoins.probe_last_time()
 

@@ -166,7 +166,7 @@ def finish(monkeypatch):
         workload = SimpleNamespace(context=context, read_only=frozenset({"read"}), final=lambda: [{"f": "read"}], grows=True)
         plan = SimpleNamespace(final_wait=limit_s, full_final_wait=False, urls=urls)
         phase = final_phase.FinalPhase(plan, running, workload, SimpleNamespace(emit=events.__setitem__, now=int), print, asyncio.Event())
-        interpreter = MagicMock(run=AsyncMock(side_effect=lambda reads, limit_s: [read(phase, node, node) for node in ("n1", "n2")]))
+        interpreter = MagicMock(run=AsyncMock(side_effect=lambda reads, limit_s, stop: [read(phase, node, node) for node in ("n1", "n2")]))
         phase.start()
         await phase.await_replicas(frozenset({"n3"}))
         await phase.read(interpreter)

@@ -1,0 +1,133 @@
+"""A fake system that applies acknowledged writes later, or never, and a run against it in virtual time."""
+
+import asyncio
+import time
+from collections import defaultdict
+from types import SimpleNamespace
+
+from splitbrain.harness.check.case import extract_phases
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.protocols.cluster import ClusterDefaults
+from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.protocols.optional import with_defaults
+from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.workload import WorkloadContext
+from splitbrain.harness.core.readiness import await_recovery
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.history.read import read_history
+from splitbrain.harness.run.load_driver import LoadDriver
+from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.store.events import EventLog
+from splitbrain.harness.store.plan import Plan
+from testkit import virtual_time
+from tests.harness.failing_over import PartitioningBackend
+from tests.harness.lagging_database import PlainTarget
+
+PARTITION = '[[line]]\nat = 0\nfault = "partition"\ntarget = "n1"\n'
+
+
+class Backlog:
+    """Shows its nth write from `get_due_s(n)` seconds after the start of the run."""
+
+    def __init__(self, get_due_s=lambda number: 0):
+        self.get_due_s, self.count, self.written, self.taken = get_due_s, 0, defaultdict(list), set()
+
+    @property
+    def now_s(self):
+        return time.monotonic() - virtual_time.Loop.now
+
+    def put(self, key, value):
+        self.written[key].append((self.get_due_s(self.count), value))
+        self.count += 1
+        return len(self.written[key]) - 1
+
+    def list_records(self, key):
+        now_s = self.now_s
+        return [(offset, value) for offset, (due_s, value) in enumerate(self.written[key]) if due_s <= now_s]
+
+
+class Client:
+    def __init__(self, access):
+        self.store, self.node, self.positions = access.options["store"], access.node.name, {}
+
+    async def open(self):
+        pass
+
+    async def close(self):
+        pass
+
+    async def add(self, key, value, ext=None):
+        return self.store.put(key, value)
+
+    write = send = enqueue = add
+
+    async def elements(self, key, ext=None):
+        return [value for _, value in self.store.list_records(key)]
+
+    async def read(self, key, ext=None):
+        return [None, *await self.elements(key)][-1]
+
+    async def value(self, key, ext=None):
+        return sum(await self.elements(key))
+
+    async def txn(self, mops, ext=None):
+        for f, key, value in mops:
+            if f == "append":
+                self.store.put(key, value)
+        return [[f, key, await self.elements(key) if f == "r" else value] for f, key, value in mops]
+
+    async def dequeue(self, key, ext=None):
+        return None
+
+    async def drain(self, key, ext=None):
+        elements = set(await self.elements(key)) - self.store.taken
+        self.store.taken |= elements
+        return elements
+
+    async def assign(self, topics, ext=None):
+        self.positions = dict.fromkeys(topics, 0)
+
+    async def seek(self, topic, offset, ext=None):
+        self.positions[topic] = offset
+
+    async def poll(self, ext=None):
+        polled = {key: [each for each in self.store.list_records(key) if each[0] >= start] for key, start in self.positions.items()}
+        self.positions |= {key: records[-1][0] + 1 for key, records in polled.items() if records}
+        return polled
+
+
+class Run:
+    """A run of one workload. `beside` is a coroutine function that gets this object while the run goes on."""
+
+    def __init__(self, folder, workload, store, client=Client, target=PlainTarget, nodes=1, faults="", options=(), beside=None, **planned):
+        settings = {"rate": 30.0, "healthy": 1.0, "time_limit": 1.0, "consistency": "eventual-consistency"} | planned
+        if faults:
+            (folder / "drill.toml").write_text(faults)
+            settings["schedule"] = str(folder / "drill.toml")
+        self.folder, self.plan, self.said = folder, Plan("plain", workload=workload, **settings), []
+        self.nodes = {f"n{index + 1}": Node(f"n{index + 1}", index) for index in range(nodes)}
+        context = WorkloadContext(list(self.nodes), 3, "", dict(options), self.plan.consistency, 1, is_promised=True)
+        self.workload = find("workloads", workload)(context)
+        self.target = type("Late", (target,), {"client_class": lambda _: client})({"ready_timeout": 120, "T": 1.0, "store": store})
+        virtual_time.run(lambda: self._drive(beside))
+        self.history = read_history(folder / "history.jsonl")
+
+    async def _drive(self, beside):
+        self.events, self.stop = EventLog(self.folder / "events.jsonl"), asyncio.Event()
+        cluster = with_defaults(SimpleNamespace(nodes=list(self.nodes.values()), plane=PartitioningBackend()), ClusterDefaults)
+        running = Running(self.target, cluster, lambda name: Access(self.nodes[name], cluster, self.target.opt, 1.0))
+        setup = Setup(self.plan, self.target, type(self.workload), {}, type(cluster), list(self.nodes))
+        view = SimpleNamespace(on_op=lambda op: None, say=self.said.append)
+        self.driver = LoadDriver(setup, running, self.workload, self.events, view, self.folder, self.stop)
+        self.task = asyncio.create_task(beside(self)) if beside else None
+        await self.driver.run(lambda: await_recovery(*running, self.events, self.folder / "logs"))
+        self.took_s = self.events.now() / 1e9
+
+    def list_events(self, name):
+        return [event for event in self.events.seen if event["event"] == name]
+
+    def check(self, checker=""):
+        events, spec = self.events.seen, self.workload.judges()[0]
+        phases, expected = extract_phases(events), self.plan.consistency
+        context = CheckContext(nodes=list(self.nodes), phases=phases, is_run=True, events=events, expected=expected)
+        return find("checkers", checker or spec.name)(**({} if checker else spec.options)).check(self.history, context)
