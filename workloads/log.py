@@ -41,6 +41,8 @@ class LogWorkload(Workload):
         "max_writes_per_key": Option(0, "sends to a topic before a new one replaces it; 0: no limit"),
         "subscribe": Option(False, "use a consumer group, with rebalancing"),
         "txn": Option(False, "group several sends and polls into one transaction"),
+        "retention": Option(False, "the system may delete a topic's oldest records"),
+        "compaction": Option(False, "the system may delete records by compaction"),
     }
     read_only: ClassVar[frozenset[str]] = frozenset({"poll", "assign", "subscribe"})
     streams: ClassVar[frozenset[str]] = read_only
@@ -102,7 +104,8 @@ class LogWorkload(Workload):
 
     def judges(self) -> list[CheckerSpec]:
         """Compare the polled values with the sent ones."""
-        return [CheckerSpec("log")]
+        deletions = {name: True for name in ("retention", "compaction") if self.context.options.get(name)}
+        return [CheckerSpec("log", deletions)]
 
     def requires(self) -> list[Require]:
         """Require sends and polls under load, and final polls on every node."""

@@ -24,7 +24,7 @@ class FinalOutages:
         self._failing: set[str | None] = set()  # the nodes whose last op got no answer
         self._pending: set[Any] = set()  # the processes whose op may succeed
         self._useful_at = 0
-        self._has_written = False
+        self.has_answers = self._has_written = False
 
     def observe(self, op: Op) -> None:
         """Take note of an op of this pass."""
@@ -34,6 +34,7 @@ class FinalOutages:
         self._pending.discard(op.process)
         if op.type == OK or is_not_leader(op.error) or (op.type == FAIL and is_answer(op.error)):
             self._failing.discard(op.node)
+            self.has_answers = True
         else:
             self._failing.add(op.node)
         if not self._is_down(op.node):

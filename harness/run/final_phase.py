@@ -156,9 +156,10 @@ class FinalPhase:
         if getattr(workload, "grows", False):
             self.extended_timeout_s = scale_limit(LARGE_READ_TIMEOUT_S)
             interpreter.extend_timeout(self.extended_timeout_s)
-        if isinstance(self._running.target, FileTarget):
-            await self._running.target.prepare_final_reads([self._running.access(node) for node in workload.context.nodes])
+        await self._prepare_reads()
         outages = await self._read_all(interpreter, final)
+        if late_writes is not None and late_writes.is_expecting and outages.has_answers:
+            outage_s = max(outage_s, self._get_time_left_s())  # a list that lags cannot yet tell whether it has a key
         if outage_s and outages.needs_another_pass():
             await self._outlast_outage(interpreter, outage_s)
         if self._answers is not None:
@@ -166,6 +167,16 @@ class FinalPhase:
         if self._wait is not None:
             self._events.emit("final-reads", msgspec.to_builtins(self._wait))
         self._report_doubles_coverage()
+
+    async def read_again(self, interpreter: Interpreter) -> None:
+        """Do all final reads once more, without waiting for anything."""
+        if (final := self._workload.final()) is not None:
+            await self._prepare_reads()
+            await self._read_all(interpreter, final)
+
+    async def _prepare_reads(self) -> None:
+        if isinstance(self._running.target, FileTarget):
+            await self._running.target.prepare_final_reads([self._running.access(node) for node in self._workload.context.nodes])
 
     async def _read_all(self, interpreter: Interpreter, final: gen.Generator) -> FinalOutages:
         """Do one pass of the workload's final reads."""

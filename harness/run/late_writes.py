@@ -23,6 +23,11 @@ class LateWrites:
         self._expected = expected
         self.may_always_lag = isinstance(expected, ExpectedDeliveries) and expected.may_always_lag
 
+    @property
+    def is_expecting(self) -> bool:
+        """Whether late writes are looked for."""
+        return self._expected is not None
+
     @contextlib.contextmanager
     def _tolerate_malformed_ops(self) -> Iterator[None]:
         """A user's client may return anything. The checkers report that, so it must not end the run."""

@@ -48,6 +48,16 @@ def test_a_backlog_hides_no_dropped_write(tmp_path, workload):
     assert not run.list_events(DOUBT) and run.check().counts["lost-write"] == 2
 
 
+def test_a_key_whose_read_cannot_tell_yet_is_read_again(tmp_path):
+    class Listing(Client):
+        async def read(self, key, ext=None):
+            if (value := await super().read(key)) is None:
+                raise Indefinite("the list may be incomplete")
+            return value
+
+    assert Run(tmp_path, "write-once", hold_back(28), Listing).check().valid is True
+
+
 class InSync(PlainTarget):
     async def in_sync(self, access):
         return None
