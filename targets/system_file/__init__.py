@@ -10,13 +10,15 @@ Log        the containers' output
     runner.py, web.py, commands.py       carrying out a step; replies.py classifies the answer
     client.py, acknowledgements.py       the operations of the load
     items.py, listing.py, item_*.py      an application's items, by id and in a list; written_keys.py recognizes the run's own
+    list_proof.py                        whether a list that lacks items is complete
     sessions.py                          the login
     preflight.py, rehearsal.py           checking the file against the cluster
-    housekeeping.py, key_log.py          set-up and clean-up
+    housekeeping.py, key_log.py          set-up and clean-up; saved_values.py passes on what the set-up has created
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import re
 from collections.abc import Mapping, Sequence
@@ -40,12 +42,14 @@ from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target import Access, Site, Target, get_failover_time
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.scenarios.templates import HttpTemplate
 from splitbrain.targets.system_file.client import CasFileClient, FileClient
 from splitbrain.targets.system_file.commands import Command
 from splitbrain.targets.system_file.file import DOCS_PAGE, SystemFile, read_system_file
 from splitbrain.targets.system_file.housekeeping import Housekeeper
 from splitbrain.targets.system_file.items import Items
+from splitbrain.targets.system_file.key_log import KeyLog
 from splitbrain.targets.system_file.listing import omit_cursor
 from splitbrain.targets.system_file.ports import EVERY_NODE, select_port
 from splitbrain.targets.system_file.preflight import check_nodes, is_member
@@ -59,6 +63,7 @@ HTTP_RATE, COMMAND_RATE = 50.0, 12.0  # operations a second; the final reads rep
 COMMAND_ROLE_PAUSE_S = 1.5
 STEP_TIMEOUT_S = 10.0  # outside the load
 MIN_PATIENCE_S = 3.0
+STRAGGLER_WAIT_S = 2.0  # several workers finish their last jobs in any order
 DEFAULT_MODEL = "eventual-consistency"
 
 
@@ -73,6 +78,7 @@ class DescribedSystem(FileTarget):
         self._runner = Runner(self.file)
         self._items = Items(self._runner)
         self._overwrites = False
+        self._removed = 0  # by all attempts to clean up
         self._is_set_up = self._is_rehearsed = self._is_rejected = False  # the rehearsal has begun, passed, failed
 
     def accept_run(self, workload: str, uses_entry_point: bool) -> None:
@@ -98,8 +104,11 @@ class DescribedSystem(FileTarget):
 
     async def prepare_final_reads(self, accesses: Sequence[Access]) -> None:
         """Read the list on each of these nodes."""
-        timeout_s = scale_limit(STEP_TIMEOUT_S)
-        await self._items.prepare_final_reads([access._replace(timeout_s=max(access.timeout_s, timeout_s)) for access in accesses])
+        await self._items.prepare_final_reads(_extend_timeouts(accesses))
+
+    async def find_unlisted(self, accesses: Sequence[Access], limit_s: float) -> Sequence[str]:
+        """Return the keys that `read` has found, but a complete `list` lacks."""
+        return await self._items.find_unlisted(_extend_timeouts(accesses), limit_s)
 
     def explain_unseen_doubles(self, workload: str) -> str | None:
         """Return why the final reads could not count doubled writes, "" if they could, or None if a write cannot be doubled."""
@@ -184,7 +193,8 @@ class DescribedSystem(FileTarget):
         """Run `setup`, and try every other step."""
         self._runner.begin(site.run_id)
         patience_s = min(max(MIN_PATIENCE_S, get_failover_time(self)), float(self.opt["ready_timeout"]) / 3)
-        rehearsal, self._is_set_up = Rehearsal(self._items, self._list_accesses(site), patience_s), True
+        limit_s = float(self.opt["ready_timeout"]) * 2 / 3  # the harness cancels this method after all of that time
+        rehearsal, self._is_set_up = Rehearsal(self._items, self._list_accesses(site), patience_s, limit_s), True
         self._runner.is_rehearsing = True
         try:
             await rehearsal.run(self._overwrites)
@@ -201,22 +211,45 @@ class DescribedSystem(FileTarget):
 
     async def tidy(self, site: Site, prefix: str) -> int:
         """Run `cleanup`, at the end of a run or for `splitbrain heal`."""
-        if not self._runner.run_id:
-            self._runner.begin(prefix.removesuffix("-"))
-        log = self._runner.key_log
-        if not self._is_set_up and log is not None and not log.is_found:
+        log = self._runner.key_log or self._adopt_run(prefix.removesuffix("-"))
+        if not self._is_set_up and self.file.removes_singly and not log.is_found:
             raise NotImplementedError("`cleanup` removes single keys, and this user has no list of the run's keys")
         await self._items.stop_listing()
-        removed = 0 if self._is_rejected else await Housekeeper(self._items, self._list_accesses(site)).clean_up()
-        if log is not None:
-            log.delete()
-        unseen = self._items.keys.stored - self._items.keys.removed
-        if unseen and self.file.removes_by_id and not self.file.reads_by_id and self._items.explain_partial_list():
-            raise NotImplementedError(f"`list` does not show {len(unseen)} of the run's items")
-        return removed
+        housekeeper = Housekeeper(self._items, self._list_accesses(site))
+        if not self._is_rejected:
+            self._removed += await housekeeper.clean_up()
+            if log.awaited:
+                await self._give_up_awaited(log, housekeeper)
+        log.delete()
+        return self._removed
+
+    def _adopt_run(self, run_id: str) -> KeyLog:
+        self._runner.begin(run_id)
+        assert self._runner.key_log is not None
+        self._items.adopt_log(self._runner.key_log)
+        return self._runner.key_log
+
+    async def _give_up_awaited(self, log: KeyLog, housekeeper: Housekeeper) -> None:
+        """Raise an error while items may still arrive. `heal` takes them as lost once the run's last write has overtaken them."""
+        problem = f"`cleanup` has not seen {format_count(len(log.awaited), 'acknowledged item')}, which may still arrive"
+        if self._is_set_up:  # the run has waited already, and this error is not retried
+            raise NotImplementedError(problem if self._items.keys.is_late else f"{problem}, or which `list` does not show")
+        if log.last_awaited in log.awaited:
+            raise Indefinite(f"{problem}; try again when the application's queue is empty")
+        await asyncio.sleep(STRAGGLER_WAIT_S)
+        self._removed += await housekeeper.clean_up()
+        if log.awaited:
+            print_notices([f"note: {len(log.awaited)} of the run's items never appeared, although later ones did, so they count as lost"])
+            self._items.keys.unseen.clear()
+            self._removed += await housekeeper.clean_up()
 
     def _list_accesses(self, site: Site) -> list[Access]:
         return [self.access(node, site, scale_limit(STEP_TIMEOUT_S)) for node in site.nodes]
+
+
+def _extend_timeouts(accesses: Sequence[Access]) -> list[Access]:
+    timeout_s = scale_limit(STEP_TIMEOUT_S)
+    return [access._replace(timeout_s=max(access.timeout_s, timeout_s)) for access in accesses]
 
 
 def build_target_class(path: Path) -> type[DescribedSystem]:

@@ -22,6 +22,7 @@ from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.targets.system_file.commands import Command
 from splitbrain.targets.system_file.item_defaults import add_defaults
 from splitbrain.targets.system_file.ports import EVERY_NODE, Ports, read_ports
+from splitbrain.targets.system_file.saved_values import check_saved_names
 from splitbrain.targets.system_file.steps import KINDS, PRIMARY, Step, check_keys, get_typed, read_step, read_texts
 
 DOCS_PAGE = "docs/reference/system-files.md"
@@ -86,6 +87,11 @@ class SystemFile(NamedTuple):
     def removes_by_id(self) -> bool:
         """Whether `cleanup` needs such ids."""
         return any("id" in step.uses for step in self.cleanup)
+
+    @property
+    def removes_singly(self) -> bool:
+        """Whether `cleanup` needs a list of the run's keys."""
+        return any(step.is_for_one_key for step in self.cleanup)
 
     @property
     def has_items(self) -> bool:
@@ -153,6 +159,7 @@ def read_system_file(path: Path) -> SystemFile:
             _check_fit(file, step)
             _check_items(file, step)
             _check_token(file, step)
+            check_saved_names(file.setup, step)
     return file
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Sequence
 
 from splitbrain.harness.core.errors import Definite, Indefinite
@@ -9,6 +10,7 @@ from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.system_file.item_removal import ItemRemoval, remove_in_batches
 from splitbrain.targets.system_file.items import Items
 from splitbrain.targets.system_file.replies import MISSING, OK
+from splitbrain.targets.system_file.runner import UnreadableReply
 from splitbrain.targets.system_file.steps import ALL, Step
 
 
@@ -29,7 +31,10 @@ class Housekeeper:
                 if result.outcome != OK and key and await self._is_missing(key, access):
                     continue
                 result.require(OK)
+                self._runner.save_values(step, result)
             except (Definite, Indefinite) as error:
+                if step.saves and isinstance(error, UnreadableReply):  # it has succeeded, so no other node may repeat it
+                    raise
                 errors.append(error)
                 continue
             if step.on != ALL:
@@ -39,15 +44,48 @@ class Housekeeper:
             raise errors[0]
 
     async def clean_up(self) -> int:
-        """Run the steps of `cleanup`, first those for single keys. Return how many keys or other things they removed."""
-        steps, log = self._runner.file.cleanup, self._runner.key_log
-        keys = sorted(log.keys) if log else []
-        removed = await self._remove_items() if self._runner.file.removes_by_id else len(keys)
+        """Run the steps of `cleanup`, first those for single keys. Return how many keys or other things they removed.
+
+        Keys that may still arrive stay in the key log's `awaited`, and the steps that are not for single keys wait for them.
+        """
+        file, log = self._runner.file, self._runner.key_log
+        assert log is not None
+        removed = 0
+        if file.removes_by_id:
+            removed = await self._remove_items()
+        else:
+            await self._look_for(self._select_awaited())
+        awaited = self._select_awaited()
+        if awaited - log.awaited:
+            for key in (*awaited, self._items.keys.newest or log.last_awaited):
+                log.add_awaited(key)
+        keys = sorted(log.keys - awaited)
         await remove_in_batches(self._remove_key, keys)
-        others = [step for step in steps if not step.is_for_one_key]
+        if file.removes_singly and not file.removes_by_id:
+            removed = len(keys)
+        others = [] if awaited else [step for step in file.cleanup if not step.is_for_one_key]
         for step in others:
             await self.run_step(step)
         return removed + len(others)
+
+    def _select_awaited(self) -> set[str]:
+        """Return the keys that nothing has shown, if they may exist now or later. Otherwise they are simply lost."""
+        file, log, keys = self._runner.file, self._runner.key_log, self._items.keys
+        assert log is not None
+        if self._runner.is_rehearsing:
+            return set()
+        if file.removes_by_id and not file.reads_by_id and self._items.explain_partial_list():
+            return log.keys & (keys.unseen | (keys.stored - keys.removed))
+        return keys.unseen & (log.keys if keys.is_late else log.awaited)
+
+    async def _look_for(self, keys: set[str]) -> None:
+        """Read these keys, so that those that have arrived count as seen."""
+
+        async def look(key: str) -> None:
+            with contextlib.suppress(Definite, Indefinite):  # it stays awaited
+                await self._items.is_shown(self._favourite, key)
+
+        await remove_in_batches(look, sorted(keys)[:1] if self._runner.file.reads_whole_list else sorted(keys))
 
     async def _remove_items(self) -> int:
         """Remove the items by id through the first node that can, or with on = "all" through each."""

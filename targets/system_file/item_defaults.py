@@ -10,27 +10,34 @@ from splitbrain.harness.scenarios.templates import HttpTemplate, fill_json, fill
 from splitbrain.targets.system_file.replies import Extractor
 from splitbrain.targets.system_file.steps import Step
 
-ID_FIELD = Extractor(json="id")
 _KEY_MARK = "\0"  # no template has this character
 
 
 def add_defaults(write: Step, read: Step | None, listing: Step | None) -> tuple[Step, Step | None, Step | None]:
     """Return the steps with their defaults. An item has its id in the field `id`, and its key where the body of `write` has it."""
-    key_field = Extractor(json=_find_key_path(_parse_body(write)) or "")
+    key_path = _find_key_path(_parse_body(write)) or ""
+    # A request may wrap the item, as in {"data": {"title": ...}}, where an answer or a list does not.
+    fields = key_path.split(".")
+    key_paths = [".".join(fields[start:]) for start in range(len(fields))]
+    id_paths = [".".join([*fields[:end], "id"]) for end in range(len(fields))]
     if read is not None and "id" in read.uses:
-        write = _add(write, id=ID_FIELD)
+        write = _add(write, "id", id_paths)
         # Without a field, an error page with status 200 would look like another item under the same id.
-        read = _add(read, key=key_field) if key_field.json else read
+        read = _add(read, "key", key_paths) if key_path else read
     elif read is not None and "key" not in read.finds:
-        has_only_key = "value" not in write.sends and key_field.json
-        read = _add(read, key=key_field) if has_only_key else _add(read, value=Extractor())
+        has_only_key = "value" not in write.sends and key_path
+        read = _add(read, "key", key_paths) if has_only_key else _add(read, "value", [""])
     if listing is not None:
-        listing = _add(listing, id=ID_FIELD, key=key_field)
+        listing = _add(_add(listing, "id", id_paths), "key", key_paths)
     return write, read, listing
 
 
-def _add(step: Step, **defaults: Extractor) -> Step:
-    return step._replace(finds={**defaults, **step.finds})
+def _add(step: Step, part: str, paths: list[str]) -> Step:
+    """Return the step that looks for a part at the first of these paths that an answer has, unless the file names one."""
+    if part in step.finds:
+        return step
+    first, *others = (Extractor(json=path) for path in paths)
+    return step._replace(finds={**step.finds, part: first}, fallbacks={**step.fallbacks, part: others})
 
 
 def _parse_body(write: Step) -> Any:

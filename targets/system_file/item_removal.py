@@ -45,8 +45,6 @@ class ItemRemoval:
         """Raise Definite or Indefinite if a request fails."""
         log, reader = self._runner.key_log, self._items.list_reader
         assert log is not None
-        for key in log.keys - self._items.keys.values.keys():  # those of a run that was killed
-            self._items.keys.add(key, None)
         if self._runner.file.reads_by_id:
             await remove_in_batches(self._remove, [(key, log.ids[key]) for key in sorted(log.keys) if key in log.ids])
         # Only the list has the ids of second copies, and of writes whose answer was lost.

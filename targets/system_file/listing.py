@@ -1,15 +1,11 @@
-"""Reads all pages of the step `list`, and tells whether a listing was complete.
-
-An item that is absent from a listing may be lost, but the server may also cap its list, or the pages may have shifted. To tell these
-apart, one more item is written and the list is read again. A capped list cannot grow: it lacks the new item, or drops another for it.
-Pages skip an item only if another has moved or is gone, which the comparison shows too.
-"""
+"""Reads all pages of the step `list`, and compares two listings."""
 
 from __future__ import annotations
 
 import itertools
 import re
 from collections import Counter, defaultdict
+from collections.abc import Set
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, NamedTuple
@@ -24,6 +20,7 @@ from splitbrain.targets.system_file.steps import Step
 from splitbrain.targets.system_file.written_keys import WrittenKeys
 
 MAX_PAGES = 10_000
+NEAR_BREAK = 2  # items on each side of a page break
 PAST_THE_END_STATUSES = (400, 404, 416, 422)  # some servers refuse a page after the last
 _NEXT_LINK = re.compile(r"""<([^>]*)>[^<]*;\s*rel=["']?next\b""", re.IGNORECASE)
 _CURSOR_PARAMETER = re.compile(r"(?<=[?&])[^?&=]+=\{op\.cursor\}&?")
@@ -40,11 +37,29 @@ class Item(NamedTuple):
 
 @dataclass
 class Listing:
-    """One pass over the pages. An item that shifted from one page to the next is in it once, and sets `has_repeats`."""
+    """One pass over the pages. An item that shifted from one page to the next is in it once, and sets `has_repeats`.
+
+    is_paged     the first page was not the last
+    near_breaks  the keys that are next to a break between two pages
+    """
 
     items: set[Item] = field(default_factory=set)
     pages: int = 0
     has_repeats: bool = False
+    is_paged: bool = False
+    page_size: int = 0
+    near_breaks: set[str] = field(default_factory=set)
+    _last_page: list[Item] = field(default_factory=list)
+
+    def add_page(self, items: list[Item]) -> None:
+        """Add the next page."""
+        self.has_repeats |= not self.items.isdisjoint(items)
+        self.items.update(items)
+        self.pages += 1
+        self.page_size = max(self.page_size, len(items))
+        if self._last_page:
+            self.near_breaks.update(item.key for item in (*self._last_page[-NEAR_BREAK:], *items[:NEAR_BREAK]))
+        self._last_page = items
 
     @cached_property
     def by_key(self) -> dict[str, list[Item]]:
@@ -56,11 +71,12 @@ class Listing:
         return dict(copies)
 
 
-def explain_incomplete(before: Listing, after: Listing, added_key: str) -> str:
-    """Return why `before` may lack items that exist, or "" if it is complete. `added_key` was written between the two."""
-    if added_key not in after.by_key or len(after.items) <= len(before.items):
-        return f"it does not grow beyond {len(before.items)} items"
-    if after.by_key.keys() - {added_key} != before.by_key.keys():
+def explain_incomplete(before: Listing, after: Listing, markers: Set[str]) -> str:
+    """Return why `before` may lack items that exist, or "" if it has grown by some of `markers`, and is otherwise the same."""
+    added = after.by_key.keys() - before.by_key.keys()
+    if added.isdisjoint(markers) or len(after.items) <= len(before.items):
+        return f"it does not grow beyond {len(before.items)} items, so it is capped or new items do not arrive"
+    if after.by_key.keys() - markers != before.by_key.keys() - markers:
         return "it shows other items each time"
     if before.pages > 1 and (before.has_repeats or not before.items <= after.items):
         return "its pages shift while they are read"
@@ -76,6 +92,13 @@ class ListReader:
 
     async def read(self, access: Access, key: str = "") -> Listing:
         """Read all pages. Raise Definite or Indefinite if one of them fails."""
+        expected = {key} if self.is_filtered else set(self._keys.stored)
+        listing = await self._read_pages(access, key)
+        for each in expected | listing.by_key.keys():
+            self._keys.note_read(access.node.name, each, is_shown=each in listing.by_key)
+        return listing
+
+    async def _read_pages(self, access: Access, key: str) -> Listing:
         listing, step = Listing(), omit_cursor(self._step)
         position: dict[str, Any] = {"key": key, "offset": 0, "cursor": ""}
         seen_pages: set[frozenset[Item]] = set()
@@ -86,12 +109,11 @@ class ListReader:
                 return listing
             following = self._find_next(result)
             items = self._parse_page(result, is_paged=bool(following) or self._is_numbered)
-            if not following and (not items or items in seen_pages):  # some servers repeat the last page for any later one
+            if not following and (not items or frozenset(items) in seen_pages):  # some servers repeat the last page for any later one
                 return listing
-            seen_pages.add(items)
-            listing.has_repeats |= not listing.items.isdisjoint(items)
-            listing.items |= items
-            listing.pages += 1
+            seen_pages.add(frozenset(items))
+            listing.add_page(items)
+            listing.is_paged = listing.pages > 1 or bool(following)
             position["offset"] += len(items)
             if self._is_numbered:
                 continue
@@ -110,7 +132,7 @@ class ListReader:
         if result.outcome != OK:
             return False
         items = self._parse_page(result, is_paged=True)
-        return bool(items) and items.isdisjoint(listing.items)
+        return bool(items) and listing.items.isdisjoint(items)
 
     @property
     def _is_numbered(self) -> bool:
@@ -129,12 +151,16 @@ class ListReader:
             return None
         return following if isinstance(following, str | int) else None
 
-    def _parse_page(self, result: StepResult, is_paged: bool) -> frozenset[Item]:
+    def _parse_page(self, result: StepResult, is_paged: bool) -> list[Item]:
         result.require(OK, MISSING)
         if result.outcome == MISSING:
-            return frozenset()
-        counts = Counter(self._parse_item(entry, result, is_paged) for entry in self._list_entries(result))
-        return frozenset(item._replace(copy=copy) for item, count in counts.items() for copy in range(count))
+            return []
+        items, counts = [], Counter[Item]()
+        for entry in self._list_entries(result):
+            item = self._parse_item(entry, result, is_paged)
+            items.append(item._replace(copy=counts[item]))
+            counts[item] += 1
+        return items
 
     def _list_entries(self, result: StepResult) -> list[Any]:
         if self._is_empty_hal_page(result):
@@ -186,10 +212,17 @@ def omit_cursor(step: Step) -> Step:
 def _follow_link(step: Step, link: str, result: StepResult) -> Step:
     """Return the step for the page at a URL. Its host is ignored, since the request carries the user's token."""
     problem = StepError(f"finds {shorten_value(link)}, which is no URL, and the request has no {{cursor}}")
-    if not isinstance(step.action, HttpTemplate) or not re.match(r"[/?]|https?://", link):
+    if not isinstance(step.action, HttpTemplate) or not re.match(r"\.{0,2}/|https?://|[^?\s]*\?", link):
         raise UnreadableReply("list", "next", problem, result.reply)
+    # Eve's links, such as `users/7/notes?page=2`, are relative to the API's root, and not to the page.
+    if not re.match(r"[./]|https?://", link) and _get_last_segment(link) == _get_last_segment(step.action.path):
+        link = link[link.index("?") :]
     try:
         url = urlsplit(urljoin(step.action.path, link.replace("{", "%7B")))  # the server's text must not become a placeholder
     except ValueError as error:
         raise UnreadableReply("list", "next", problem, result.reply) from error
     return step._replace(action=step.action._replace(path=f"{url.path or '/'}?{url.query}".removesuffix("?")))
+
+
+def _get_last_segment(url: str) -> str:
+    return url.partition("?")[0].rstrip("/").rpartition("/")[2]

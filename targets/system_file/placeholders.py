@@ -18,6 +18,7 @@ from splitbrain.harness.scenarios.templates import StepError, get_field, list_pl
 EVERYWHERE = ("run", "prefix", "node", "address")
 OF_OPERATIONS = ("key", "value", "old", "version")
 OF_APPLICATIONS = ("id", "token", "page", "offset", "cursor")
+SAVED = "setup."  # begins the name of a value that `setup` has saved
 BASE64 = ".base64"
 KEY_HASHES = ("key.uuid", "key.number")
 NUMBER_LIMIT = 2**53  # JSON parsers round larger numbers
@@ -51,7 +52,7 @@ def check_names(used: Collection[str], own: Collection[str]) -> None:
     """Raise StepError for a name that has no value in a step. `own` has the names that only such steps have."""
     known = [*own, *EVERYWHERE]
     for name in sorted(used):
-        if name not in known and not name.startswith("env."):
+        if name not in known and not name.startswith(("env.", SAVED)):
             available = ", ".join(f"{{{each}}}" for each in [*known, "env.NAME"])
             raise StepError(f"uses {{{name}}}, which has no value there", f"available: {available}")
 
@@ -61,8 +62,8 @@ def look_up(values: Mapping[str, Any], placeholder: str) -> Any:
     if placeholder.endswith(BASE64):
         return encode_base64(str(look_up(values, placeholder.removesuffix(BASE64))))
     root, _, name = placeholder.partition(".")
-    if root == "unique":
-        return values[root]
+    if root == "unique" or placeholder.startswith(SAVED):
+        return values[placeholder]
     if root == "env":
         return os.environ[name]
     if root == "answer":

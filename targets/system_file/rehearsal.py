@@ -8,14 +8,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
+import re
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import NamedTuple, TypeVar
 
+from splitbrain.harness.clusters.admission import print_notices
+from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import Definite, Indefinite, NotLeader, UsageError
 from splitbrain.harness.core.host_headers import REJECTED
+from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.system_file.acknowledgements import can_notice_errors
@@ -27,12 +30,16 @@ from splitbrain.targets.system_file.item_removal import ForeignItem
 from splitbrain.targets.system_file.items import Items
 from splitbrain.targets.system_file.replies import OK
 from splitbrain.targets.system_file.runner import UndeclaredReply, UnreadableReply, name_node
+from splitbrain.targets.system_file.saved_values import list_own_steps
 from splitbrain.targets.system_file.sessions import LoginFailed
 from splitbrain.targets.system_file.steps import Step
 from splitbrain.targets.system_file.web import READ_REDIRECTS, REPEATING_REDIRECTS
 
 T = TypeVar("T")
 RETRY_PAUSE_S = 0.25
+ANNOUNCE_AFTER_S = 1.0
+CONFLICT_STATUS = 409
+_EXISTS = re.compile(r"already|duplicate|in.use|\btaken|(?<!not.)exists|unique", re.IGNORECASE)
 FIRST_VALUE = 70_001  # unlike the number in a key, a version or a status, which a wrong `value` could find instead
 
 
@@ -45,15 +52,15 @@ class Written(NamedTuple):
 
 
 class Rehearsal:
-    """One rehearsal. `patience_s` is how long an unexpected answer may last."""
+    """One rehearsal. `patience_s` is how long an unexpected answer may last; on a busy machine or behind a queue, up to `limit_s`."""
 
-    def __init__(self, items: Items, accesses: Sequence[Access], patience_s: float) -> None:
+    def __init__(self, items: Items, accesses: Sequence[Access], patience_s: float, limit_s: float) -> None:
         self._items, self._runner, self._file = items, items.runner, items.runner.file
-        self._patience_s = scale_limit(patience_s)
+        self._patience_s, self._limit_s = min(scale_limit(patience_s), limit_s), limit_s
         self._clients = [CasFileClient(access, items) for access in accesses]
         self._housekeeper = Housekeeper(items, accesses)
         self.warning = ""
-        self._numbers = itertools.count()
+        self._is_announced = False
         self._has_data = self._is_cleanup_broken = False
 
     async def run(self, overwrites: bool) -> None:
@@ -88,21 +95,35 @@ class Rehearsal:
                 # The mistake may also hide an item, or its id, from `cleanup`.
                 if not self._file.removes_by_id or self._items.keys.values.keys() <= self._items.keys.removed:
                     return ""
+        if self._file.removes_by_id and (left := sorted(self._items.keys.stored - self._items.keys.removed)):
+            return f"test items with these keys may be left: {format_name_list(left)}"
         return f"test data with {self._runner.run_id} in its name may be left"
 
     async def _insist(self, subject: str, attempt: Callable[[], Awaitable[T]], hint: str = "") -> T:
         """Repeat an attempt until it succeeds. When patience ends, raise its last error as UsageError."""
-        deadline = time.monotonic() + self._patience_s
+        began = time.monotonic()
         while True:
             try:
                 return await attempt()
-            except UsageError:
-                if time.monotonic() >= deadline:
-                    raise
+            except UsageError as error:
+                failure = error
             except (Definite, Indefinite) as error:
-                if time.monotonic() >= deadline:
-                    raise self._explain(subject, error, hint) from error
+                failure = self._explain(subject, error, hint)
+                if isinstance(error, UnreadableReply) and error.step == "setup":  # each attempt would create another
+                    raise failure from error
+            waited_s = time.monotonic() - began
+            patience_s = self._limit_s if self._items.keys.is_late else self._patience_s
+            if waited_s >= patience_s:
+                raise self._add_queue_hint(failure)
+            if waited_s >= ANNOUNCE_AFTER_S and not self._is_announced:
+                print_notices([mask(f"note: {failure.seen}; trying again for up to {patience_s:.0f} s")])
+                self._is_announced = True
             await asyncio.sleep(RETRY_PAUSE_S)
+
+    def _add_queue_hint(self, failure: UsageError) -> UsageError:
+        if self._file.has_items and self._items.keys.is_late and self._items.keys.unseen:
+            failure.way_out += "; if a queue is behind, wait until it is empty, or raise -o ready_timeout"
+        return failure
 
     def _explain(self, subject: str, error: Exception, hint: str) -> UsageError:
         if isinstance(error, UnreadableReply):
@@ -150,11 +171,12 @@ class Rehearsal:
 
     async def _set_up(self, only_own: bool = False) -> None:
         """Run `setup`. With `only_own`, skip the steps that do not name the run: no `cleanup` can have undone them."""
-        for step in self._file.setup:
-            if only_own and step.sends.isdisjoint({"run", "prefix"}):
-                continue
+        for step in list_own_steps(self._file.setup) if only_own else self._file.setup:
             self._has_data = True  # an undeclared answer may be a success
-            await self._insist("`setup`", partial(self._try_setup, step, []), "correct the step, or list that answer in its `ok`")
+            hint = "correct the step, or list that answer in its `ok`"
+            if step.saves:
+                hint = "correct the step; if it creates something, put {run} into its name"
+            await self._insist("`setup`", partial(self._try_setup, step, []), hint)
 
     async def _try_setup(self, step: Step, earlier: list[UndeclaredReply]) -> None:
         """Run a step of `setup`. If it fails, raise the first answer that it ever got: later ones may only say "already exists"."""
@@ -162,11 +184,20 @@ class Rehearsal:
             await self._housekeeper.run_step(step)
         except UndeclaredReply as error:
             earlier.append(error)
-            raise earlier[0] from None
+            if not self._was_done_before(step, earlier[0]):
+                raise earlier[0] from None
+            print_notices([mask(f"note: {self._file.path.name}: `setup` got {earlier[0]}, so an earlier run seems to have done that step")])
+
+    def _was_done_before(self, step: Step, refusal: UndeclaredReply) -> bool:
+        """Return whether a step that all runs share has found its work done. The other checks then show whether it can be used."""
+        if step.saves or step in list_own_steps(self._file.setup):
+            return False
+        reply = refusal.reply
+        return reply.code == CONFLICT_STATUS or _EXISTS.search(f"{reply.output} {reply.stderr}") is not None
 
     async def _write_new(self, client: CasFileClient) -> Written:
         """Write a new key. No attempt reuses one, since an earlier attempt may still take effect."""
-        number = next(self._numbers)
+        number = next(self._items.trial_numbers)
         written = Written(f"{self._runner.run_id}-t{number}", FIRST_VALUE + 10 * number, client)
         self._has_data = True
         result = await self._items.write(client.access, written.key, written.value)

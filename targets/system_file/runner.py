@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import re
 import ssl
@@ -24,9 +25,10 @@ from splitbrain.targets.system_file.acknowledgements import UsualReplies
 from splitbrain.targets.system_file.commands import FOREIGN_EXIT_CODES, Command, run_command
 from splitbrain.targets.system_file.file import SystemFile
 from splitbrain.targets.system_file.key_log import KeyLog
-from splitbrain.targets.system_file.placeholders import encode_base64, look_up
+from splitbrain.targets.system_file.placeholders import SAVED, encode_base64, look_up
 from splitbrain.targets.system_file.ports import select_port
-from splitbrain.targets.system_file.replies import FAIL, NOT_LEADER, OK, UNDECLARED, Reply, classify
+from splitbrain.targets.system_file.replies import FAIL, NOT_LEADER, OK, UNDECLARED, ItemId, Reply, classify, to_id
+from splitbrain.targets.system_file.saved_values import may_be_secret, select_saved
 from splitbrain.targets.system_file.sessions import LoginFailed, Session, Sessions, is_session_refused
 from splitbrain.targets.system_file.steps import PRIMARY, Step
 from splitbrain.targets.system_file.web import fill_request, redirect_request, send_request
@@ -60,6 +62,9 @@ class StepResult(NamedTuple):
         try:
             return convert(step.finds[part].extract(self.reply, self.values))
         except StepError as error:
+            for fallback in step.fallbacks.get(part, ()):
+                with contextlib.suppress(StepError):
+                    return convert(fallback.extract(self.reply, self.values))
             raise UnreadableReply(step.name, part, error, self.reply) from error
 
 
@@ -85,6 +90,7 @@ class Runner:
     def __init__(self, file: SystemFile) -> None:
         self.file, self.run_id = file, ""
         self.key_log: KeyLog | None = None
+        self._saved: dict[str, ItemId] = {}  # by placeholder
         self._primary: Node | None = None  # where steps with on = "primary" go, until one does not succeed
         self._claimants: list[Node] = []  # the result of the latest search or poll
         self._search: asyncio.Task[list[Node]] | None = None
@@ -97,8 +103,23 @@ class Runner:
     def begin(self, run_id: str) -> None:
         """Name the run whose data the next steps write or remove."""
         self.run_id = run_id
-        if any(step.is_for_one_key for step in self.file.cleanup):
+        if self.file.cleanup:
             self.key_log = KeyLog(run_id)
+            self._saved = {name: self.key_log.ids[name] for name in select_saved(self.key_log.ids)}
+
+    def save_values(self, step: Step, result: StepResult) -> None:
+        """Keep what a step of `setup` passes on. Only what is no secret is stored for `heal`."""
+        for name, extractor in step.saves.items():
+            is_secret = may_be_secret(name, self.file.steps)
+            try:
+                found = extractor.extract(result.reply, result.values)
+                self._saved[name] = str(found) if is_secret else to_id(found)
+            except StepError as error:
+                raise UnreadableReply(step.name, f"save.{name.removeprefix(SAVED)}", error, result.reply) from error
+            if is_secret:
+                register_secrets([str(found)])
+            elif self.key_log is not None:
+                self.key_log.add_id(name, self._saved[name])
 
     async def perform(self, step: Step, access: Access, **given: Any) -> StepResult:
         """Carry out a step with the given values of its placeholders. Raise Indefinite if there is no reply."""
@@ -191,7 +212,9 @@ class Runner:
 
     async def _send(self, step: Step, access: Access, given: Mapping[str, Any], session: Session) -> StepResult:
         run_id = self.run_id or access.site.run_id
-        values = {**given, "run": run_id, "prefix": f"{run_id}-", "node": name_node(access), "token": session.token}
+        if unknown := select_saved(step.uses) - self._saved.keys():
+            raise Definite(f"not sent: `{step.name}` needs {{{min(unknown)}}}, which only the run's own `setup` can give")
+        values = {**given, **self._saved, "run": run_id, "prefix": f"{run_id}-", "node": name_node(access), "token": session.token}
         if "address" in step.uses:
             values["address"] = access.site.address(access.node)
         if isinstance(step.action, HttpTemplate):

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from splitbrain.harness.scenarios.rules import suggest
 from splitbrain.harness.scenarios.templates import METHODS, HttpTemplate, StepError, fill_text, parse_step, shorten_value
 from splitbrain.targets.system_file.commands import FOREIGN_EXIT_CODES, Command, check_command, split_command
-from splitbrain.targets.system_file.placeholders import OF_APPLICATIONS, check_names, keep_as_text, list_names, qualify
+from splitbrain.targets.system_file.placeholders import OF_APPLICATIONS, SAVED, check_names, keep_as_text, list_names, qualify
 from splitbrain.targets.system_file.ports import Ports, read_ports
 from splitbrain.targets.system_file.replies import CONFLICT, EXPIRED, FAIL, MISSING, NOT_LEADER, OK, Extractor, Pattern
 
@@ -51,7 +51,7 @@ KINDS = {
     "primary": Kind((OK,)),
     "ready": Kind(optional=(OK,)),
     "maintenance": Kind(optional=(OK, FAIL)),
-    "setup": Kind(optional=(OK,), places=("any", PRIMARY, ALL)),
+    "setup": Kind(optional=(OK, "save"), places=("any", PRIMARY, ALL)),
     "cleanup": Kind(optional=(OK,), allows=("key", "id"), places=("any", PRIMARY, ALL)),
 }
 
@@ -63,6 +63,8 @@ class Step(NamedTuple):
     ports, tls   empty and None for those of the file
     finds        where its answer has each of PARTS
     needs_login  it is sent with the session that `login` gives
+    saves        placeholder -> where its answer has the value
+    fallbacks    for a default in `finds`: where else that part may be
     """
 
     name: str
@@ -76,6 +78,8 @@ class Step(NamedTuple):
     finds: Mapping[str, Extractor]
     needs_login: bool
     first_page: int
+    saves: Mapping[str, Extractor] = {}
+    fallbacks: Mapping[str, Sequence[Extractor]] = {}
 
     @property
     def is_for_one_key(self) -> bool:
@@ -98,7 +102,8 @@ def read_step(name: str, given: Any, file: Mapping[str, Any]) -> Step:
     action = _add_shared(action, file, omits_token="login" in file and not needs_login)
     outcomes = _read_outcomes(name, table, "status" if "http" in table else "exit")
     finds = {part: _read_extractor(table, part) for part in PARTS if part in table}
-    uses = _collect_names([action, finds]) | {each for each in _collect_names(outcomes) if not each.startswith("answer.")}
+    saves = _read_saves(table)
+    uses = _collect_names([action, finds, saves]) | {each for each in _collect_names(outcomes) if not each.startswith("answer.")}
     if "token" in uses and not needs_login and name != "login":
         raise StepError("uses {token} without a login", """add login = { http = 'POST /login BODY', token = "JSON.PATH" } to the file""")
     check_names(uses, allowed)
@@ -107,7 +112,15 @@ def read_step(name: str, given: Any, file: Mapping[str, Any]) -> Step:
     if (on := table.get("on", kind.places[0])) not in kind.places:
         raise StepError(f"has on = {shorten_value(on)}", f"available: {', '.join(kind.places)}")
     tls = get_typed(table, "tls", False) if "tls" in table else None
-    return Step(name, action, outcomes, sends, uses, on, read_ports(table), tls, finds, needs_login, get_typed(table, "first_page", 1))
+    first_page = get_typed(table, "first_page", 1)
+    return Step(name, action, outcomes, sends, uses, on, read_ports(table), tls, finds, needs_login, first_page, saves)
+
+
+def _read_saves(table: Mapping[str, Any]) -> dict[str, Extractor]:
+    given = table.get("save", {})
+    if not isinstance(given, dict) or not all(re.fullmatch(r"[\w-]+", name, re.ASCII) for name in given):
+        raise StepError("needs a name for each value in `save`", 'write save.room = "JSON.PATH", and use {setup.room} in later steps')
+    return {SAVED + name: _read_extractor(given, name) for name in given}
 
 
 def _list_literal_names(table: Mapping[str, Any], allowed: Collection[str], file: Mapping[str, Any]) -> set[str]:

@@ -19,6 +19,9 @@ class WrittenKeys:
     ids     key -> the id with which the server acknowledged it
     stored  the keys that were acknowledged, or that a list has shown
     removed the keys of which `cleanup` has removed an item by its id
+    unseen  the acknowledged keys that no read or list has shown yet
+    newest  the key that was acknowledged last
+    is_late the system is known to store writes only after it has acknowledged them
     """
 
     def __init__(self) -> None:
@@ -26,6 +29,10 @@ class WrittenKeys:
         self.ids: dict[str, ItemId] = {}
         self.stored: set[str] = set()
         self.removed: set[str] = set()
+        self.unseen: set[str] = set()
+        self.newest = ""
+        self.is_late = False
+        self._missed: set[tuple[str, str]] = set()  # (node, key)
         self._by_spelling: dict[str, str] = {}
 
     def add(self, key: str, value: int | None) -> None:
@@ -34,6 +41,27 @@ class WrittenKeys:
         for name in ("key", *KEY_HASHES):
             spelling = str(look_up({"key": key}, f"op.{name}"))
             self._by_spelling["-".join(_WORD.findall(spelling.lower()))] = key
+
+    def note_acknowledged(self, key: str) -> None:
+        """Take note of a successful write."""
+        self.stored.add(key)
+        self.unseen.add(key)
+        self.newest = key
+
+    def note_read(self, node: str, key: str, is_shown: bool) -> None:
+        """Take note of whether a node has shown a key."""
+        if key not in self.unseen:
+            return
+        if is_shown:
+            self.unseen.remove(key)
+            self.is_late |= (node, key) in self._missed
+        else:
+            self._missed.add((node, key))
+
+    def forget_lateness(self) -> None:
+        """Disregard the reads so far."""
+        self.is_late = False
+        self._missed.clear()
 
     def find(self, field: Any) -> str:
         """Return the first key in a field's text, or "". Only whole words count, so that `k1` is not found in `k17`."""
