@@ -47,7 +47,8 @@ from splitbrain.harness.core.util.node_labels import read_node_labels, read_serv
 from splitbrain.harness.core.verdict import Reason, Verdict, worst_verdict
 from splitbrain.harness.history.arrays.reading import add_arrays
 from splitbrain.harness.history.history import History
-from splitbrain.harness.store.kinds import HISTORY_RUN, SCENARIO_RUN, identify_run
+from splitbrain.harness.store.assessment import find_leading_part
+from splitbrain.harness.store.kinds import ASSESSMENT, HISTORY_RUN, SCENARIO_RUN, identify_run
 from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results, combine_verdicts, make_error_results
 
 MAX_SMALL_HISTORY_LINES = 10_000
@@ -71,8 +72,18 @@ def check_path(path: Path, request: CheckRequest, *, has_idle_core: bool = True)
 
 def check_run(path: Path, request: CheckRequest, *, has_idle_core: bool = True) -> tuple[Case | None, Results]:
     """Check a run of any kind, or a history file. Only a history has a case. Raise SplitbrainError or OSError."""
-    if (kind := identify_run(path)) is HISTORY_RUN:
-        return read_and_check(path, request, has_idle_core=has_idle_core)
+    if path.name == "history.jsonl" and identify_run(path.parent) is ASSESSMENT:  # only its own plan says how to check it
+        path = find_leading_part(path.parent) / path.name
+    kind = identify_run(path)
+    if kind is HISTORY_RUN or (kind is ASSESSMENT and request.as_model):
+        return read_and_check(find_leading_part(path), request, has_idle_core=has_idle_core)
+    if kind is ASSESSMENT:
+        from splitbrain.harness.check.assessment import check_assessment
+
+        def check_part(folder: Path) -> Results:
+            return read_and_check(folder, request, has_idle_core=has_idle_core)[1]
+
+        return None, check_assessment(path, check_part, has_loss_limit=bool(request.max_loss))
     from splitbrain.harness.check.crash_sweep import check_sweep
     from splitbrain.harness.check.scenarios.verdict import check_trials
     from splitbrain.harness.store.trials import read_trials

@@ -77,6 +77,7 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
     lost_from_s     when the first lost write was acknowledged
     loss_s          the most seconds of writes that one of its faults lost; the age of the first if later writes survived
     max_loss_s      the accepted `loss_s`; `lost_too_much` if it was exceeded
+    part            in an assessment: the part to whose history its times and `ops` refer, unless that is the leading one
     """
 
     fault: str
@@ -111,6 +112,7 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
     loss_s: float | None = None
     max_loss_s: float | None = None
     lost_too_much: bool = False
+    part: str = ""
 
 
 class Burst(msgspec.Struct):

@@ -9,9 +9,7 @@ accept."race: basket_line (quantity changed less) in POST /basket/add/*/" = "a d
 from __future__ import annotations
 
 import math
-import tomllib
 from dataclasses import replace
-from pathlib import Path
 from typing import Annotated
 
 import msgspec
@@ -20,7 +18,7 @@ from splitbrain.harness.check.scenarios.recorded import split_name
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.scenarios.file import check_settings
 from splitbrain.harness.scenarios.scenario import DEFAULT_WITHIN_S, Suite
-from splitbrain.harness.store.toml_file import load_toml
+from splitbrain.harness.store.accepted_rows import is_row_name, read_accept_file
 
 HINT = 'copy the `to accept` lines of a verdict; the other keys are ignore = ["TABLE"], data = ["TABLE"] and within = SECONDS'
 
@@ -36,11 +34,12 @@ class Accepted(msgspec.Struct, forbid_unknown_fields=True):
 
 def load_accepted(path: str, allow: list[str]) -> tuple[Suite, dict[str, str]]:
     """Return a suite without scenarios, and a finding's name -> why it is accepted. `path` may be "". Raise UsageError for a mistake."""
+    content = read_accept_file(path, HINT) if path else {}
+    if isinstance(lines := content.get("accept"), dict):  # the file may serve an assessment too
+        content["accept"] = {name: reason for name, reason in lines.items() if not is_row_name(name)}
     try:
-        found = msgspec.convert(load_toml(Path(path)), Accepted) if path else Accepted()
-    except OSError as error:
-        raise UsageError(f"{path} cannot be read: {error.strerror}", way_out="create it, or leave out --accept") from error
-    except (tomllib.TOMLDecodeError, msgspec.ValidationError) as error:
+        found = msgspec.convert(content, Accepted)
+    except msgspec.ValidationError as error:
         raise UsageError(f"{path} is no file of accepted findings: {error}", way_out=HINT) from error
     if wrong := next((name for name in found.accept if not split_name(name)[0]), None):
         raise UsageError(f'{path}: "{wrong}" is not the name of a finding', way_out=HINT)

@@ -84,6 +84,10 @@ class RunReport(ABC):
 
 def make_report(results: Results, case: Case | None = None) -> RunReport:
     """Return the report of any results. `case` is their history, if it has been read already."""
+    if results.assessed is not None:
+        from splitbrain.harness.report.assessment.report import AssessmentReport
+
+        return AssessmentReport(results)
     checkers = list(results.checkers)  # a user's checker may have one of these names, but it is never the only one
     if checkers == [SCENARIO_RUN.checker]:
         from splitbrain.harness.report.scenarios.outline import outline_scenario_run as build

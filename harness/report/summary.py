@@ -12,6 +12,8 @@ import textwrap
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
+from msgspec.structs import replace
+
 from splitbrain.harness.check.differing_replicas import describe_differing_replicas
 from splitbrain.harness.check.final_state import find_diverged_nodes, may_only_be_late
 from splitbrain.harness.check.final_wait import describe_final_wait, has_waited_in_vain
@@ -420,16 +422,27 @@ def _describe_coverage(results: Results) -> Iterator[Part]:
         yield "faults", _describe_injected_faults(results)
     yield "episodes", describe_episodes(coverage.get("episodes") or {})
     yield "not tested", format_exclusions(_list_untested_faults(coverage))
-    if services := coverage.get("application"):
-        scope = f"only the database: the application ({', '.join(services)}) got no requests and was not tested"
-        yield "scope", f"{scope}; a system file tests it: docs/guides/application-failover.md"
+    yield "scope", _describe_untested_application(coverage)
     yield "not exercised", "; ".join(coverage.get("not_exercised") or ())
     # Warnings and the reasons for an incomplete verdict have their own parts.
     notes = [note for note in results.notes if note not in results.warnings and note not in results.incomplete]
     yield "note", "; ".join(notes)
 
 
-def _describe_existing_data(results: Results) -> Iterator[Part]:
+def _describe_untested_application(coverage: Mapping[str, Any]) -> str:
+    if not (services := coverage.get("application")):
+        return ""
+    scope = f"only the database: the application ({', '.join(services)}) got no requests and was not tested"
+    return f"{scope}; a system file tests it: docs/guides/application-failover.md"
+
+
+def describe_standing(results: Results) -> dict[str, str]:
+    """Return label -> unescaped text for what a run has left untested or changed in the user's project, besides `left_behind`."""
+    changes = _describe_leftovers(replace(results, left_behind=[]))
+    return {"scope": _describe_untested_application(results.coverage), "left behind": changes, **dict(_describe_existing_data(results))}
+
+
+def _describe_existing_data(results: Results) -> Iterator[tuple[str, str]]:
     """Yield the parts about faults that could destroy an attached system's data: those that were left out, and those that were not."""
     faults = results.coverage.get("faults") or {}
     if withheld := [kind for kind, facts in faults.items() if facts.get("withheld")]:

@@ -6,14 +6,19 @@ They are complete run folders, below `parts/` in the assessment's folder. The fi
 
 from __future__ import annotations
 
+import os
+import shutil
+from collections.abc import Sequence
 from pathlib import Path
 
 import msgspec
 
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.fixes import Override
-from splitbrain.harness.store.files import replace_file
+from splitbrain.harness.store.files import is_regular_file, list_regular_files, read_regular_file, replace_file
 
 ASSESSMENT_FILE, PARTS_FOLDER = "assessment.json", "parts"
+OWN_FILES = ("results.json", "report.md", "report.html", "error.txt")  # those of a part say nothing about the whole
 FORMAT_VERSION = 1
 FAILURES = REPLICA_RESTART, PRIMARY_STOP, PRIMARY_KILL, PRIMARY_ISOLATION, POWER_CUT = (
     "replica-restart",
@@ -61,8 +66,23 @@ class Part(msgspec.Struct, omit_defaults=True):
     is_missing: bool = False
 
 
+class Acceptance(msgspec.Struct, omit_defaults=True):
+    """Why the user accepts a finding, and the bounds within which they do."""
+
+    reason: str
+    max_count: int | None = None
+    max_loss_s: float | None = None
+    max_outage_s: float | None = None
+
+
 class AssessmentRecord(msgspec.Struct):
-    """The contents of the file. `notes` are on Splitbrain's own work, such as starting a fresh copy."""
+    """The contents of the file.
+
+    notes     on Splitbrain's own work, such as starting a fresh copy
+    accepted  the lines of --accept, by the name of their finding
+    finished  false while the command runs, and if it was killed
+    leading   once it is finished: the part whose files are also at the top of the folder
+    """
 
     services: list[AssessedService]
     parts: list[Part]
@@ -70,8 +90,76 @@ class AssessmentRecord(msgspec.Struct):
     interrupted: bool = False
     notes: list[str] = []
     override: Override | None = None
+    accepted: dict[str, Acceptance] = {}
+    finished: bool = False
+    leading: str = ""
 
 
 def write_assessment(folder: Path, record: AssessmentRecord) -> None:
     """Store the record in the assessment's folder."""
     replace_file(folder / ASSESSMENT_FILE, msgspec.json.format(msgspec.json.encode(record)).decode() + "\n")
+
+
+def read_assessment(folder: Path) -> AssessmentRecord:
+    """Return the record of a stored assessment. Raise UsageError if it cannot be used."""
+    path = folder / ASSESSMENT_FILE
+    try:
+        record = msgspec.json.decode(read_regular_file(path), type=AssessmentRecord)
+    except (ValueError, RecursionError) as error:
+        raise UsageError(f"{path} is damaged: {error}", way_out=f"give one of the runs in {folder / PARTS_FOLDER}") from error
+    if record.version > FORMAT_VERSION:
+        raise UsageError(f"{path} was written by a later release", way_out="upgrade Splitbrain")
+    return record
+
+
+def locate_part(folder: Path, name: str) -> Path | None:
+    """Return the folder of a part, or None if there is none. A stored name is data, and must not lead out of `parts/`."""
+    steps = Path(name).parts
+    if len(steps) < 2 or steps[0] != PARTS_FOLDER or os.pardir in steps:
+        return None
+    path = folder
+    for step in steps:
+        path /= step
+        if os.path.islink(path) or not os.path.isdir(path):
+            return None
+    return path
+
+
+def list_part_folders(folder: Path) -> list[Path]:
+    """Return the folders of all parts that have begun, oldest first, even those that the record does not have yet."""
+    names = sorted(str(plan.parent.relative_to(folder)) for plan in folder.glob(f"{PARTS_FOLDER}/*/plan.toml"))
+    return [path for name in names if (path := locate_part(folder, name)) is not None]
+
+
+def find_leading_part(folder: Path) -> Path:
+    """Return the run of an assessment's worst row, or the path itself if it is no assessment. Raise UsageError if no part has begun."""
+    if not os.path.isfile(folder / ASSESSMENT_FILE):
+        return folder
+    if (leading := locate_part(folder, read_assessment(folder).leading)) is not None:
+        return leading
+    # The command was killed before it chose one.
+    parts = list_part_folders(folder)
+    if not parts:
+        raise UsageError(f"{folder} is an assessment in which no failure was played", way_out="run the assessment again")
+    return next(filter(_is_invalid, parts), parts[-1])
+
+
+def _is_invalid(part: Path) -> bool:
+    try:
+        return msgspec.json.decode(read_regular_file(part / "results.json"), type=dict).get("valid") is False
+    except (ValueError, RecursionError):
+        return False
+
+
+def link_part_files(folder: Path, part: Path, names: Sequence[str] = ()) -> None:
+    """Give the assessment's folder these files of a part, or all, unless it has its own. Raise OSError if that fails."""
+    for source in [part / name for name in names] or list_regular_files(part):
+        name = source.relative_to(part)
+        destination = folder / name
+        if str(name) in OWN_FILES or os.path.lexists(destination) or not is_regular_file(source):
+            continue
+        destination.parent.mkdir(parents=True, exist_ok=True)
+        try:
+            os.link(source, destination)
+        except OSError:  # the file system has no hard links
+            shutil.copyfile(source, destination)

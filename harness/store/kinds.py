@@ -1,4 +1,4 @@
-"""The three kinds of run, and how a folder shows which one it holds.
+"""The kinds of run, and how a folder shows which one it holds.
 
 Each kind is executed by a `Run` (experiments/single_run.py), checked by `check_run` (check/checking.py) and shown by a `RunReport`
 (report/kinds.py). Commands use only those.
@@ -11,6 +11,7 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
+from splitbrain.harness.store.assessment import ASSESSMENT_FILE, list_part_folders
 from splitbrain.harness.store.files import is_regular_file
 
 TRIALS_FILE, SWEEP_FILE = "trials.json", "sweep.json"
@@ -27,6 +28,7 @@ class RunKind(NamedTuple):
 
 
 HISTORY_RUN = RunKind("a run with a history")
+ASSESSMENT = RunKind("an assessment", faults="assess")
 SCENARIO_RUN = RunKind("a run of application scenarios", "scenarios", "at each message")
 CRASH_SWEEP = RunKind("a sweep of crash points", "crash-points", "at each crash point")
 
@@ -35,6 +37,8 @@ def identify_run(path: Path) -> RunKind:
     """Return the kind of run in a folder. Any other path is taken for a history."""
     if os.path.isfile(path / TRIALS_FILE):
         return SCENARIO_RUN
+    if os.path.isfile(path / ASSESSMENT_FILE):
+        return ASSESSMENT
     is_sweep = os.path.isfile(path / SWEEP_FILE) or (os.path.isdir(path) and SWEEP_NAME.fullmatch(path.resolve().name))
     return CRASH_SWEEP if is_sweep and not os.path.isfile(path / "plan.toml") else HISTORY_RUN
 
@@ -45,11 +49,15 @@ def is_stored_run(path: Path) -> bool:
 
 
 def list_recordings(folder: Path) -> list[Path]:
-    """Return the folders with a run's plan and events, oldest first: its own, or those of the runs that a sweep consists of."""
+    """Return the folders with a run's plan and events, oldest first: its own, or those of the runs that it consists of."""
+    if identify_run(folder) is ASSESSMENT:
+        return list_part_folders(folder) or [folder]
     plans = folder.glob("*/plan.toml") if identify_run(folder) is CRASH_SWEEP else ()
     return sorted(plan.parent for plan in plans if is_regular_file(plan) and not plan.parent.is_symlink()) or [folder]
 
 
 def find_plan(folder: Path) -> Path:
     """Return the path of a run's plan."""
+    if identify_run(folder) is ASSESSMENT:
+        return folder / "plan.toml"
     return list_recordings(folder)[0] / "plan.toml"

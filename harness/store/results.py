@@ -26,6 +26,7 @@ from splitbrain.harness.core.verdict import (
     reconcile_reasons,
     worst_verdict,
 )
+from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
 
 INCOMPLETE_PREFIX = "the explanation is incomplete: "
 
@@ -70,6 +71,12 @@ class Results(msgspec.Struct):
     several_primaries  when more nodes than usual claimed to be primary
     unreached          if valid: what the run did not reach, the most valuable first, each with the step that would
     warnings           failures outside the test itself, and data that nodes reported dropping by design
+
+    Only for an assessment, which plays each failure in a run of its own, called a part:
+
+    assessment         a row for each failure that was played
+    assessed           its services, the failures that were not played, the episodes that followed, and the override with the fixes
+    parts              the folder of each part -> its own results
     """
 
     schema: int
@@ -109,6 +116,9 @@ class Results(msgspec.Struct):
     services: dict[str, str] = {}
     unreached: list[Unreached] = []
     broken_containers: dict[str, str] = {}
+    assessment: list[AssessedRow] = []
+    assessed: Assessed | None = None
+    parts: dict[str, Results] = {}
 
     @property
     def names(self) -> dict[str, str]:

@@ -10,7 +10,7 @@ onClick("[data-copy]", async button => {
   setTimeout(() => { button.textContent = "Copy"; }, 1500);
 });
 for (const code of document.querySelectorAll(".command code")) {  // wrap commands between words, not after the hyphen of an option
-  const words = code.textContent.split(" ").map(textContent => Object.assign(document.createElement("span"), { textContent }));
-  code.replaceChildren(...words.flatMap(word => [" ", word]).slice(1));
+  const keepWhole = textContent => Object.assign(document.createElement("span"), { textContent });
+  code.replaceChildren(...code.textContent.split(/([ \n])/).map(piece => piece.trim() ? keepWhole(piece) : piece));
 }
 addEventListener("beforeprint", () => document.querySelectorAll(".group, .printed").forEach(each => { each.open = true; }));

@@ -93,10 +93,11 @@ def _escape_controls(value: Any) -> Any:
     return type(value)(CONTROL_CHARACTER.sub(lambda found: escape_line(found[0]), value))
 
 
-def render_page(case: Case, results: Results, check_options: Sequence[str] = ()) -> str:
+def render_page(case: Case, results: Results, check_options: Sequence[str] = (), template: jinja2.Template | None = None) -> str:
     """Render the page of a run or a history file as HTML. Parts that fail are named in a warning, and all others are shown.
 
     `check_options` are the command line options that the verdict depends on, for the commands that the page suggests.
+    `template` is one that extends page.html.jinja.
     """
     from bokeh.embed import file_html
     from bokeh.resources import INLINE
@@ -138,8 +139,9 @@ def render_page(case: Case, results: Results, check_options: Sequence[str] = ())
         "schedule": read_masked(path / "schedule.toml") if case.context.is_run else "",
         "plan": read_masked(path / "plan.toml") if case.context.is_run else "",
         "explain": explain,
+        "failures": failures,
     }
-    html: str = file_html(layout, INLINE, template=load_template("page.html.jinja", path), template_variables=values)
+    html: str = file_html(layout, INLINE, template=template or load_template("page.html.jinja", path), template_variables=values)
     return html.lstrip()
 
 

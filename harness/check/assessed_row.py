@@ -1,0 +1,140 @@
+"""Turns the results of one part of an assessment into its row: the figures, the findings, and which of those are accepted."""
+
+from __future__ import annotations
+
+import zlib
+from collections import Counter
+from collections.abc import Iterator, Mapping
+
+from splitbrain.harness.core.fault_costs import FaultCost
+from splitbrain.harness.core.verdict import CUT_SHORT, OTHER_REASON, Reason
+from splitbrain.harness.store.accepted_rows import LOST_WRITE, name_finding
+from splitbrain.harness.store.assessed_rows import AssessedRow, RowFinding
+from splitbrain.harness.store.assessment import Acceptance, Part
+from splitbrain.harness.store.results import Results
+
+CRASH, NOT_RECOVERED = "unexpected-exit", "not-recovered"
+HEALING_S = 0.5  # a node may serve this long before the end of its fault is recorded
+
+
+def judge_row(part: Part, results: Results, is_cache: bool, accepted: Mapping[str, Acceptance]) -> AssessedRow:
+    """Return the row of a part that has a verdict."""
+    row = AssessedRow(part.service, part.failure, results.valid is True, says=part.says, part=part.folder)
+    _add_loss(row, results)
+    _add_downtime(row, results)
+    if results.valid is False:
+        row.findings = list(_list_findings(part, results))
+        for finding in row.findings:
+            if is_cache and finding.type == LOST_WRITE:
+                finding.is_cache_loss = True
+            elif acceptance := accepted.get(finding.name):
+                finding.exceeds = _explain_excess(finding, acceptance, row, results)
+                finding.accepted = "" if finding.exceeds else acceptance.reason
+        if row.findings and not any(finding.fails for finding in row.findings):
+            row.reasons = list(_list_hidden_doubts(results))
+            row.valid = "unknown" if row.reasons else True
+    elif results.valid is not True:
+        row.valid = "unknown"
+        row.reasons = results.list_reasons() or [Reason(OTHER_REASON, "no checker reached a verdict")]
+    return row
+
+
+def find_main_cost(results: Results) -> FaultCost | None:
+    """Return the cost of the fault under which writes were down for longest, or None if no fault was injected."""
+    costs = [cost for cost in results.availability if cost.ops]
+    return max(costs, key=lambda cost: cost.writes.down_s if cost.writes else -1.0, default=None)
+
+
+def measure_longest_outage(results: Results) -> float | None:
+    """Return the seconds of the longest outage of writes or reads; None if there is no figure, or one never ended."""
+    outages = [outage for cost in results.availability for outage in (cost.writes, cost.reads) if outage]
+    if not all(outage.ended for outage in outages):
+        return None
+    return max((outage.down_s for outage in outages), default=None)
+
+
+def _add_loss(row: AssessedRow, results: Results) -> None:
+    lost = sum(counts.on_no_node for counts in results.at_end)
+    is_decided = bool(results.at_end) and not any(getattr(counts, "undecided", 0) for counts in results.at_end)
+    if lost or is_decided:
+        row.lost = lost
+    bursts = [burst for counts in results.at_end for loss in counts.lost for burst in loss.bursts]
+    if not any(burst.is_initial for burst in bursts):  # otherwise a longer load would have lost more
+        row.loss_s = max((cost.loss_s for cost in results.availability if cost.loss_s is not None), default=None)
+
+
+def _add_downtime(row: AssessedRow, results: Results) -> None:
+    broken = [anomaly.witness.get("node") for anomaly in results.anomalies if anomaly.type == NOT_RECOVERED]
+    row.not_recovered = [results.names.get(node, node) for node in broken if node]
+    cost = find_main_cost(results)
+    if cost is None:
+        return
+    row.new_primary = results.names.get(cost.new_primary, cost.new_primary)
+    if NOT_RECOVERED not in results.broken:
+        row.recovered_s = cost.rejoined_s
+    if cost.to_s is not None:
+        row.fault_s = round(cost.to_s - cost.from_s, 3)
+    if cost.writes is not None:
+        row.writes_down_s = cost.writes.down_s
+        row.down_until_healed = _was_down_until_healed(cost)
+
+
+def _was_down_until_healed(cost: FaultCost) -> bool:
+    outage = cost.writes
+    if outage is None or not outage.down_s or not outage.ended or cost.to_s is None:
+        return False
+    if outage.from_s >= cost.to_s - HEALING_S:  # the node's return caused it, not its absence
+        return False
+    margin_s = 0.0 if cost.new_primary else HEALING_S
+    return outage.to_s >= cost.to_s - margin_s
+
+
+def _list_findings(part: Part, results: Results) -> Iterator[RowFinding]:
+    for type_ in results.broken:
+        count = results.counts.get(type_, 1)
+        if type_ == CRASH:  # who accepts one crash must still hear of another
+            kinds = Counter(anomaly.kind for anomaly in results.anomalies if anomaly.type == CRASH and anomaly.kind)
+            for kind, own_count in kinds.items():
+                name = name_finding(f"{CRASH}-{zlib.crc32(kind.encode()):08x}", part.failure, part.service)
+                yield RowFinding(name, type_, own_count, kind)
+            count -= kinds.total()
+            if count <= 0:
+                continue
+        if type_ == LOST_WRITE:
+            count = sum(counts.on_no_node + counts.on_some_nodes for counts in results.at_end) or count
+        yield RowFinding(name_finding(type_, part.failure, part.service), type_, count)
+    for name, checker in results.checkers.items():
+        if checker.get("valid") is False and not checker.get("counts"):  # a user's checker need not name a type
+            yield RowFinding(name_finding(name, part.failure, part.service), name, 1)
+
+
+def _explain_excess(finding: RowFinding, acceptance: Acceptance, row: AssessedRow, results: Results) -> str:
+    """Return how a finding is not within its bounds, or ""."""
+    if acceptance.max_count is not None and finding.count > acceptance.max_count:
+        return f"{finding.count:,} is over the accepted count of {acceptance.max_count:,}"
+    if (limit_s := acceptance.max_loss_s) is not None:
+        if any(counts.on_some_nodes for counts in results.at_end):
+            return "some writes are missing on only some nodes, which max_loss does not accept"
+        if row.loss_s is None:
+            return f"nothing shows that only the accepted {limit_s:g} s of writes can be lost"
+        if row.loss_s > limit_s or limit_s == 0:
+            return f"{row.loss_s:.1f} s of writes is over the accepted loss of {limit_s:g} s"
+    if (limit_s := acceptance.max_outage_s) is not None:
+        down_s = measure_longest_outage(results)
+        if down_s is None:
+            return f"nothing shows that the outage ends within the accepted {limit_s:g} s"
+        if down_s > limit_s:
+            return f"{down_s:.1f} s is over the accepted outage of {limit_s:g} s"
+    return ""
+
+
+def _list_hidden_doubts(results: Results) -> Iterator[Reason]:
+    """Yield what would have made an invalid part unknown, had it found nothing."""
+    if results.cut_short:
+        yield Reason(CUT_SHORT, "the run was cut short", results.cut_short)
+    for name, checker in results.checkers.items():
+        if checker.get("valid") == "unknown":
+            code = next(iter(checker.get("codes", ())), OTHER_REASON)
+            yield Reason(code, checker.get("reason") or f"the checker {name} reached no verdict")
+    for counts in results.at_end:
+        yield from getattr(counts, "doubts", ())

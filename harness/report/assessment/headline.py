@@ -1,0 +1,94 @@
+"""Writes the verdict on an assessment in one sentence: what each service does in how many of its failures."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED
+from splitbrain.harness.check.assessment import lacks_only_time
+from splitbrain.harness.core.util.formatting import escape_line, format_count
+from splitbrain.harness.core.verdict import CUT_SHORT
+from splitbrain.harness.report.assessment.rows import describe_service, get_assessed
+from splitbrain.harness.store.accepted_rows import LOST_WRITE, OUTAGE_TYPES
+from splitbrain.harness.store.assessed_rows import AssessedRow
+from splitbrain.harness.store.assessment import EPISODES, AssessedService
+from splitbrain.harness.store.results import Results
+
+HARMS = {
+    LOST_WRITE: "loses writes",
+    CRASH: "crashes",
+    NOT_RECOVERED: "does not recover",
+    "duplicate-element": "stores writes twice",
+    "stale-read": "returns stale data",
+    "replicas-differ": "has replicas that differ",
+    "latency-too-high": "is too slow",
+    **dict.fromkeys(OUTAGE_TYPES, "is down for too long"),
+}
+OTHER_HARM = "breaks its guarantees"
+
+
+def write_headline(results: Results) -> str:
+    """Return the escaped headline. The services that decide the verdict come first."""
+    assessed = get_assessed(results)
+    deciding = {row.service for row in (*results.assessment, *assessed.episodes) if row.valid == results.valid}
+    services = sorted(assessed.services, key=lambda service: (service.name not in deciding, bool(service.cache)))
+    clauses = [f"{describe_service(service)} {_describe_outcome(results, service)}" for service in services]
+    headline = "; ".join(clauses) or "no failure was played"
+    if results.valid == "unknown" and any(reason.code == CUT_SHORT for reason in results.reasons):
+        headline = f"the run was cut short: {headline}"
+    return escape_line(headline)
+
+
+def _describe_outcome(results: Results, service: AssessedService) -> str:
+    assessed = get_assessed(results)
+    rows = [row for row in results.assessment if row.service == service.name]
+    episodes = [row for row in assessed.episodes if row.service == service.name]
+    missing = [part.failure for part in assessed.not_played if part.service == service.name and part.is_missing]
+    if harms := _count_harms(rows):
+        first, *others = harms.items()
+        clauses = [f"{first[0]} in {first[1]} of {format_count(len(rows), 'failure')}", *(f"{harm} in {count}" for harm, count in others)]
+        return ", and ".join(clauses)
+    outcome = _describe_passed_rows(rows, sum(failure != EPISODES for failure in missing), service)
+    if harms := _count_harms(episodes):
+        return f"{' and '.join(harms)} under combined faults; it {outcome}"
+    if EPISODES in missing or any(row.valid == "unknown" and not lacks_only_time(row) for row in episodes):
+        return f"has no verdict under combined faults; it {outcome}"
+    return outcome
+
+
+def _describe_passed_rows(rows: Sequence[AssessedRow], missing: int, service: AssessedService) -> str:
+    """Describe rows of which none is invalid."""
+    if not rows:
+        return "has no tested failure"
+    total = format_count(len(rows) + missing, "failure")
+    if undecided := missing + sum(row.valid is not True for row in rows):
+        return f"has no verdict for {undecided} of {total}"
+    excused = [row for row in rows if row.findings or row.lost]
+    if excused and service.cache and all(finding.is_cache_loss for row in excused for finding in row.findings):
+        return f"loses writes in {len(excused)} of {total}, as a cache may"
+    if excused:
+        return f"has only accepted findings, in {len(excused)} of {total}"
+    if any(row.lost is None for row in rows):
+        return f"showed no violation in {total}"
+    if at_risk := sum(bool(row.risks) for row in rows):
+        return f"lost no write in {total}, but its settings can lose some in {at_risk}"
+    return f"lost no write in {total}"
+
+
+def _count_harms(rows: Sequence[AssessedRow]) -> dict[str, int]:
+    """Return harm -> the number of invalid rows that show it, the worst first."""
+    counts = dict.fromkeys([*HARMS.values(), OTHER_HARM], 0)
+    for row in rows:
+        if row.valid is False:
+            for harm in _list_harms(row):
+                counts[harm] += 1
+    return {harm: count for harm, count in counts.items() if count}
+
+
+def _list_harms(row: AssessedRow) -> set[str]:
+    types = {finding.type for finding in row.findings if finding.fails}
+    if LOST_WRITE in types and row.lost == 0:  # some node still has each write
+        types = types - {LOST_WRITE} | {"replicas-differ"}
+    if LOST_WRITE in types:  # a loss also shows as other anomalies
+        types &= {LOST_WRITE, CRASH, NOT_RECOVERED, *OUTAGE_TYPES}
+    return {HARMS[type_] for type_ in types if type_ in HARMS} or {OTHER_HARM}

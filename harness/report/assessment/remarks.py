@@ -1,0 +1,230 @@
+"""Writes what follows an assessment's table, as labelled and unescaped lines: findings, gaps, alerts and advice."""
+
+from __future__ import annotations
+
+import json
+import math
+import shlex
+from collections.abc import Callable, Iterable, Iterator
+
+from msgspec.structs import replace
+
+from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost, measure_longest_outage
+from splitbrain.harness.check.assessment import lacks_only_time
+from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.report.assessment.rows import (
+    describe_absence,
+    describe_broken_nodes,
+    describe_part,
+    format_seconds,
+    get_assessed,
+    list_played,
+    name_row,
+    waits_for_node,
+)
+from splitbrain.harness.report.broken_containers import describe_broken_containers
+from splitbrain.harness.report.fault_costs import describe_accepted_loss
+from splitbrain.harness.report.outline import Part
+from splitbrain.harness.report.summary import COPY_LABEL, NEXT_STEP_LABEL, describe_standing
+from splitbrain.harness.report.violations import describe_types, rank_violations
+from splitbrain.harness.store.accepted_rows import LOST_WRITE, OUTAGE_TYPES
+from splitbrain.harness.store.assessed_rows import AssessedRow, RowFinding
+from splitbrain.harness.store.assessment import EPISODES, PRIMARY_ISOLATION, PRIMARY_KILL, PRIMARY_STOP
+from splitbrain.harness.store.results import Results
+
+ACCEPT_LABEL = "to accept"
+ACCEPT_HINT = "# put these lines into a file and add --accept FILE; a bound is optional"
+BOUND_FACTOR = 2  # a suggested bound leaves room for the differences between runs
+MIN_BOUND_S = 2
+PRIMARY_FAILURES = (PRIMARY_STOP, PRIMARY_KILL, PRIMARY_ISOLATION)
+
+
+def describe_findings(results: Results) -> Iterator[Part]:
+    """Yield what explains the table's rows."""
+    assessed = get_assessed(results)
+    yield "found", _collect(results, describe_violations)
+    yield "undecided", _collect(results, _describe_doubts)
+    yield "accepted", _collect(results, _describe_accepted)
+    caches = [service for service in assessed.services if service.cache]
+    yield "cache", [f"{cache.name} has {cache.cache}, so its losses fail nothing; with --max-loss 0s they do" for cache in caches]
+    yield "failover", _describe_takeovers(results)
+    yield "known risk", _collect(results, lambda row, own: [risk.describe() for risk in row.risks])
+    yield "episodes", list(_describe_episodes(results))
+    yield "scope", _collect_standing(results, "scope")
+    yield "note", [f'the accepted finding "{name}" did not occur' for name in assessed.unused]
+
+
+def describe_alerts(results: Results) -> Iterator[Part]:
+    """Yield what needs attention whatever the verdict is."""
+    yield "cut short", [results.cut_short]
+    yield "left broken", [describe_broken_containers(results)]
+    yield "left behind", [*_label_by_part(results, results.left_behind), *_collect_standing(results, "left behind")]
+    yield "your data", _collect_standing(results, "your data")
+    yield "two primaries", _collect(results, _describe_lasting_primaries)
+    yield "warning", _label_by_part(results, [*results.warnings, *results.incomplete])
+
+
+def describe_advice(results: Results) -> Iterator[Part]:
+    """Yield the fixes, how to try them, and how to accept the findings instead."""
+    rows = list_played(results)
+    failed = [row for row in rows if row.valid is False]
+    yield "fix", _collect(results, lambda row, own: _describe_fixes(results, row, own))
+    override = get_assessed(results).override
+    if override is not None and (failed or any(row.risks for row in rows)):
+        yield "caution", override.cautions
+        yield "try the fix", [_quote_command(override.command)]
+    hints = [reason.hint for row in rows if not lacks_only_time(row) for reason in row.reasons]
+    yield NEXT_STEP_LABEL, list(dict.fromkeys(hints))
+    yield COPY_LABEL, _collect_standing(results, COPY_LABEL)[:1]
+    if lines := [line for row in failed for line in list_accept_lines(row, results.parts[row.part])]:
+        yield ACCEPT_LABEL, [*lines, ACCEPT_HINT]
+
+
+def _collect(results: Results, describe: Callable[[AssessedRow, Results], Iterable[str]]) -> list[str]:
+    """Return each sentence about any row once, after the failures that it is about."""
+    rows_by_sentence: dict[tuple[str, str], list[AssessedRow]] = {}
+    for row in list_played(results):
+        own = results.parts[row.part]
+        for sentence in dict.fromkeys(filter(None, describe(row, own))):
+            rows_by_sentence.setdefault((row.service, label_nodes(sentence, own.names)), []).append(row)
+    lines = []
+    for (_, sentence), (first, *others) in rows_by_sentence.items():
+        names = [name_row(results, first), *(row.says for row in others)]
+        lines.append(f"{', or '.join(names)}: {sentence}")
+    return lines
+
+
+def _collect_standing(results: Results, label: str) -> list[str]:
+    """Return what any part says under this label, in the order of the rows."""
+    parts = [results.parts[row.part] for row in list_played(results)]
+    return list(dict.fromkeys(label_nodes(text, own.names) for own in parts if (text := describe_standing(own).get(label))))
+
+
+def _label_by_part(results: Results, sentences: Iterable[str]) -> list[str]:
+    """Name the nodes in each sentence as its own part does: n1 is another node in each service."""
+    labelled = []
+    for sentence in sentences:
+        sources = [own for own in results.parts.values() if sentence in (*own.warnings, *own.left_behind)]
+        labelled += [label_nodes(sentence, own.names) for own in sources] or [sentence]
+    return list(dict.fromkeys(labelled))
+
+
+def describe_violations(row: AssessedRow, own: Results) -> list[str]:
+    """Return the sentences on what makes a row invalid; none for another row."""
+    if row.valid is not False:
+        return []
+    types = list(dict.fromkeys(finding.type for finding in row.findings if finding.fails))
+    others = [type_ for type_ in types if type_ != NOT_RECOVERED]
+    sentences = describe_broken_nodes(own) if NOT_RECOVERED in types else []
+    if not types:
+        sentences = [describe_part(own)]
+    elif others:
+        # The sentences must not be about what is accepted.
+        is_loss_excused = any(finding.type == LOST_WRITE and not finding.fails for finding in row.findings)
+        failing = replace(own, broken=others, at_end=[] if is_loss_excused else own.at_end)
+        violations = rank_violations(failing)
+        sentences[:0] = ["; ".join(filter(None, [*violations.sentences, *describe_types(failing, violations.other_types, most=0)]))]
+    return [*sentences, *(f"worse than accepted: {finding.exceeds}" for finding in row.findings if finding.exceeds)]
+
+
+def _describe_doubts(row: AssessedRow, own: Results) -> list[str]:
+    return [] if lacks_only_time(row) else [reason.describe() for reason in row.reasons]
+
+
+def _describe_accepted(row: AssessedRow, own: Results) -> Iterator[str]:
+    yield describe_accepted_loss(own)
+    yield from (f"{finding.type} ×{finding.count:,} ({finding.accepted})" for finding in row.findings if finding.accepted)
+
+
+def _describe_lasting_primaries(row: AssessedRow, own: Results) -> list[str]:
+    lasting = [period for period in own.several_primaries if period.to_s is None]
+    return [f"{' and '.join(period.nodes)} still claimed to be primary at the end" for period in lasting]
+
+
+def _describe_takeovers(results: Results) -> list[str]:
+    """Say where nothing takes over by design, and where nothing did although it should."""
+    by_design = {service.name: service.no_takeover for service in get_assessed(results).services if service.no_takeover}
+    for row in results.assessment:
+        if row.new_primary:  # what was seen overrules what was expected
+            by_design.pop(row.service, None)
+
+    def describe(row: AssessedRow, own: Results) -> list[str]:
+        is_explained = row.service in by_design and row.failure in PRIMARY_FAILURES
+        return [] if is_explained else [_describe_missed_takeover(row, own)]
+
+    return [*(f"nothing takes over in {name}: {why}" for name, why in by_design.items()), *_collect(results, describe)]
+
+
+def _describe_missed_takeover(row: AssessedRow, own: Results) -> str:
+    cost = find_main_cost(own)
+    if cost is None or row.fault_s is None or own.cut_short:
+        return ""
+    absence = f"in the {format_seconds(row.fault_s)} that it was away"
+    if row.failure in PRIMARY_FAILURES and cost.primaries and not row.new_primary:
+        return f"no other node was seen to take over {absence}"
+    if not waits_for_node(row):
+        return ""
+    if row.new_primary:
+        return f"writes did not resume {absence}, although {row.new_primary} became primary"
+    return f"writes did not resume {absence}"
+
+
+def _describe_episodes(results: Results) -> Iterator[str]:
+    assessed = get_assessed(results)
+    for row in assessed.episodes:
+        facts = results.parts[row.part].coverage.get("episodes") or {}
+        played = set(facts.get("played", ()))
+        total = len({*played, *facts.get("unplayed", ()), *facts.get("left_out", ())})
+        sentence = f"{row.service} then got {len(played)} of {total} episodes of combined faults"
+        if lacks_only_time(row):
+            sentence += ", which found nothing, but were too short for a verdict"
+        elif row.valid is True and not row.findings:
+            sentence += ", which found nothing"
+        if "needed_s" in facts:
+            sentence += f"; --nemesis default --time-limit {facts['needed_s']} plays all"
+        yield sentence
+    yield from (f"{part.service}: {describe_absence(part)}" for part in assessed.not_played if part.failure == EPISODES)
+
+
+def _describe_fixes(results: Results, row: AssessedRow, own: Results) -> Iterator[str]:
+    if row.valid is not False:
+        return
+    if not own.fixes:
+        reason = rank_violations(own).reason
+        yield reason.hint if reason is not None and reason.hint else "no setting is known to fix this"
+    override = get_assessed(results).override
+    for fix in own.fixes:
+        why = override.unapplied.get(fix.action) if override is not None else None
+        yield f"{fix.describe()}. No override has this: {why}" if why else fix.describe()
+
+
+def _quote_command(command: str) -> str:
+    """Return a stored command such that a shell would run nothing else. The folder may be somebody else's."""
+    try:
+        words = shlex.split(command)
+    except ValueError:
+        return ""
+    return shlex.join(words) if words[:2] == ["splitbrain", "run"] else ""
+
+
+def list_accept_lines(row: AssessedRow, own: Results) -> Iterator[str]:
+    """Yield the line that accepts each finding that fails the row."""
+    for finding in row.findings:
+        if finding.fails:
+            bound = _suggest_bound(finding, row, own)
+            value = f'{{ reason = "YOUR REASON", {bound} }}' if bound else '"YOUR REASON"'
+            yield f"accept.{json.dumps(finding.name, ensure_ascii=False)} = {value}"
+
+
+def _suggest_bound(finding: RowFinding, row: AssessedRow, own: Results) -> str:
+    """Return a bound that this run keeps, or "" if the finding's size depends only on the load."""
+    is_lost_everywhere = not any(counts.on_some_nodes for counts in own.at_end)
+    if finding.type == LOST_WRITE and row.loss_s is not None and is_lost_everywhere:
+        return f'max_loss = "{_widen(row.loss_s)}s"'
+    if finding.type in OUTAGE_TYPES and (down_s := measure_longest_outage(own)) is not None:
+        return f'max_outage = "{_widen(down_s)}s"'
+    return f"max_count = {finding.count}" if finding.type == NOT_RECOVERED else ""
+
+
+def _widen(seconds: float) -> int:
+    return max(MIN_BOUND_S, math.ceil(BOUND_FACTOR * seconds))

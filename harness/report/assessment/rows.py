@@ -1,0 +1,210 @@
+"""Formats the rows of an assessment: the table, and the line that is printed when a row is known."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost
+from splitbrain.harness.check.assessment import lacks_only_time
+from splitbrain.harness.core.util.formatting import escape_line, format_count
+from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.report.fault_costs import COLUMN_GAP, MAX_UNSTATED_PRECISION_S, NOTHING, describe_accepted_loss
+from splitbrain.harness.report.summary import describe_headline
+from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
+from splitbrain.harness.store.assessment import EPISODES, FAILURES, POWER_CUT, AssessedService, Part
+from splitbrain.harness.store.results import Results
+
+HEADING = ("failure", "writes down", "lost writes", "recovered", "verdict")
+UNTIL_BACK = "until it is back"
+
+
+class TableRow(NamedTuple):
+    """A line of the table, escaped. One that was not played has no `cells`, and says `why`. `style` is its class on the page."""
+
+    says: str
+    cells: Sequence[str]
+    style: str
+    why: str = ""
+
+
+def get_assessed(results: Results) -> Assessed:
+    """Return what the results of an assessment have besides their rows."""
+    assert results.assessed is not None
+    return results.assessed
+
+
+def list_played(results: Results) -> list[AssessedRow]:
+    """Return the rows, and then the runs of episodes."""
+    return [*results.assessment, *get_assessed(results).episodes]
+
+
+def name_row(results: Results, row: AssessedRow | Part) -> str:
+    """Return the failure as a clause, with its service if there are several."""
+    says = "the episodes" if row.failure == EPISODES else row.says
+    return f"{row.service}: {says}" if len(get_assessed(results).services) > 1 else says
+
+
+def describe_service(service: AssessedService) -> str:
+    """Describe a service, as in `db (PostgreSQL 15 with Patroni, 3 nodes)`."""
+    facts = [service.title, format_count(service.nodes, "node")]
+    if service.cache:
+        facts.append("a cache")
+    described = f"{service.name} ({', '.join(filter(None, facts))})"
+    return f"{service.application} on {described}" if service.application else described
+
+
+def describe_part(own: Results) -> str:
+    """Return the headline of a part, without the name of its system."""
+    return describe_headline(own)[1].removeprefix(f"{own.tested.get('subject')}: ")
+
+
+def format_progress(results: Results, part: Part) -> str:
+    """Return what is printed when a part has ended or was skipped: one line, and one more for each node that stayed broken."""
+    name = name_row(results, part)
+    for row in list_played(results):
+        if (row.service, row.failure) == (part.service, part.failure):
+            lines = [f"{name}: {describe_figures(results, row)}"]
+            lines += [f"  {line}" for line in describe_broken_nodes(results.parts[row.part])]
+            return "\n".join(map(escape_line, lines))
+    return escape_line(f"{name}: {describe_absence(part)}")
+
+
+def describe_broken_nodes(own: Results) -> list[str]:
+    """Return a sentence for each node that stayed broken, with what it logged."""
+    return [label_nodes(anomaly.message, own.names) for anomaly in own.anomalies if anomaly.type == NOT_RECOVERED]
+
+
+def describe_absence(part: Part) -> str:
+    """Say why a failure has no row."""
+    outcome = "no verdict" if part.folder and part.is_missing else "not played"
+    return f"{outcome}: {part.not_played}" if part.not_played else outcome
+
+
+def describe_figures(results: Results, row: AssessedRow) -> str:
+    """Return a row's verdict and figures without the table's heading."""
+    *figures, verdict = _list_cells(row, results.parts[row.part])
+    return f"{verdict} ({_join_figures(figures)})"
+
+
+def _join_figures(figures: Sequence[str]) -> str:
+    return "; ".join(f"{title}: {cell}" for title, cell in zip(HEADING[1:], figures, strict=False) if cell != NOTHING)
+
+
+def list_table_rows(results: Results, service: AssessedService) -> Iterator[TableRow]:
+    """Yield the lines of one service, in the fixed order of the failures."""
+    played = {row.failure: row for row in results.assessment if row.service == service.name}
+    absent = {part.failure: part for part in get_assessed(results).not_played if part.service == service.name}
+    for failure in FAILURES:
+        if row := played.get(failure):
+            cells = [escape_line(cell) for cell in _list_cells(row, results.parts[row.part])]
+            yield TableRow(escape_line(row.says), cells, choose_style(row))
+        elif part := absent.get(failure):
+            yield TableRow(escape_line(part.says), (), "unknown" if part.is_missing else "muted", escape_line(describe_absence(part)))
+
+
+def choose_style(row: AssessedRow) -> str:
+    """Return the page's class for a row's verdict."""
+    if row.valid is False:
+        return "invalid"
+    return "valid" if row.valid is True and not row.findings and not row.risks else "unknown"
+
+
+def format_table(results: Results, width: int) -> list[str]:
+    """Return the aligned table. If it is too wide, each row's figures stand below its failure."""
+    tables = [(service, list(list_table_rows(results, service))) for service in get_assessed(results).services]
+    indent = "  " if len(tables) > 1 else ""
+    grid = [HEADING, *((indent + row.says, *row.cells) for _, rows in tables for row in rows)]
+    widths = [max(len(cells[column]) for cells in grid if column < len(cells)) for column in range(len(HEADING))]
+    fits = sum(widths) + len(COLUMN_GAP) * (len(widths) - 1) <= width
+    lines = [_align(HEADING, widths)] if fits else []
+    for service, rows in tables:
+        if len(tables) > 1:
+            lines += textwrap.wrap(escape_line(describe_service(service)), width)
+        for row in rows:
+            says = indent + row.says
+            if not fits:
+                lines += [says, *_wrap(row.why or _join_figures(row.cells), indent + "  ", width)]
+            elif row.why:
+                lines += _wrap(row.why, says.ljust(widths[0]) + COLUMN_GAP, width)
+            else:
+                lines.append(_align([says, *row.cells], widths))
+    return lines
+
+
+def _align(cells: Sequence[str], widths: Sequence[int]) -> str:
+    return COLUMN_GAP.join(map(str.ljust, cells, widths)).rstrip()
+
+
+def _wrap(text: str, prefix: str, width: int) -> list[str]:
+    return textwrap.wrap(text, width, initial_indent=prefix, subsequent_indent=" " * len(prefix), break_on_hyphens=False)
+
+
+def _list_cells(row: AssessedRow, own: Results) -> list[str]:
+    return [_format_downtime(row, own), _format_loss(row, own), _format_recovery(row, own), format_row_verdict(row, own)]
+
+
+def waits_for_node(row: AssessedRow) -> bool:
+    """Return whether a row's downtime is only as long as the run kept a node away. Without power, that goes without saying."""
+    return row.down_until_healed and row.failure not in (POWER_CUT, EPISODES)
+
+
+def _format_downtime(row: AssessedRow, own: Results) -> str:
+    cost = find_main_cost(own)
+    if cost is None or cost.writes is None:
+        return "not measured"
+    outage = cost.writes
+    text = format_seconds(outage.down_s)
+    if not outage.ended:
+        text = f"to the end (over {text})"
+    elif waits_for_node(row):
+        text = UNTIL_BACK
+    elif outage.precision_s > MAX_UNSTATED_PRECISION_S:
+        text += f" ±{outage.precision_s:.1f}"
+    if outage.keys:
+        text += ", some keys"
+    if outage.others_s >= MAX_UNSTATED_PRECISION_S and not waits_for_node(row):
+        text += f", {format_seconds(outage.down_s + outage.others_s)} in all"
+    return text
+
+
+def _format_loss(row: AssessedRow, own: Results) -> str:
+    if row.lost is None:
+        return "unknown"
+    text = f"{row.lost:,}"
+    if row.lost and row.loss_s is None:
+        text += f" of {sum(counts.acknowledged for counts in own.at_end):,}"
+    elif row.loss_s:
+        text += f", over {format_seconds(max(0.1, row.loss_s))}"
+    if any(counts.on_no_node and counts.of == "keys" for counts in own.at_end):  # only the last write of each can be missed
+        text += " keys"
+    if partly := sum(counts.on_some_nodes for counts in own.at_end):
+        text += f"; some nodes lack {partly:,}"
+    return f"{text}, but at risk" if row.risks else text
+
+
+def _format_recovery(row: AssessedRow, own: Results) -> str:
+    if len(row.not_recovered) == 1:
+        return f"not {row.not_recovered[0]}"
+    if row.not_recovered:
+        return f"not {format_count(len(row.not_recovered), 'node')}"
+    if NOT_RECOVERED in own.broken:
+        return "no"
+    return NOTHING if row.recovered_s is None else format_seconds(row.recovered_s)
+
+
+def format_row_verdict(row: AssessedRow, own: Results) -> str:
+    """Return a row's verdict in a word or two."""
+    if row.valid is False:
+        return "invalid"
+    if row.valid is not True:
+        return "too short" if lacks_only_time(row) else "unknown"
+    if any(finding.accepted for finding in row.findings) or describe_accepted_loss(own):
+        return "accepted"
+    return "cache loss" if row.findings else "valid"
+
+
+def format_seconds(seconds: float) -> str:
+    """Format a time with at most one decimal."""
+    return f"{seconds:.1f}".removesuffix(".0") + " s"

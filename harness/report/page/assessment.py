@@ -1,0 +1,63 @@
+"""Renders an assessment's report.html: the table, the findings and the advice, followed by the whole page of its leading part."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from splitbrain.harness.check.case import read_recorded_case
+from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.report.assessment import remarks, rows
+from splitbrain.harness.report.assessment.headline import write_headline
+from splitbrain.harness.report.failures import isolate_failure
+from splitbrain.harness.report.outline import escape_parts
+from splitbrain.harness.report.page.write import load_template, render_page
+from splitbrain.harness.report.summary import COMMAND_LABELS, build_summary_parts
+from splitbrain.harness.store.assessed_rows import AssessedRow
+from splitbrain.harness.store.results import Results
+
+
+def render_assessment(results: Results, check_options: Sequence[str] = ()) -> str:
+    """Render the page as HTML. If the leading part cannot be drawn, the page says so and has all else."""
+    assessed = rows.get_assessed(results)
+    played = rows.list_played(results)
+    content: dict[str, Any] = {
+        "verdict": results.label.lower(),
+        "headline": write_headline(results),
+        "heading": rows.HEADING,
+        "tables": [(escape_line(rows.describe_service(each)), list(rows.list_table_rows(results, each))) for each in assessed.services],
+        "findings": escape_parts(remarks.describe_findings(results)),
+        "alerts": escape_parts(remarks.describe_alerts(results)),
+        "advice": escape_parts(remarks.describe_advice(results)),
+        "played": [_prepare_part(results, row, check_options) for row in played],
+        "notes": [escape_line(note) for note in results.notes],
+        "command_labels": (*COMMAND_LABELS, remarks.ACCEPT_LABEL),
+    }
+    template = load_template("assessment.html.jinja", Path(results.path))
+    template.globals["assessment"] = content
+    if leading := next((row for row in played if row.part == assessed.leading), None):
+        own = results.parts[leading.part]
+        content["leading"] = escape_line(rows.name_row(results, leading))
+        with isolate_failure(f"drawing the run of {leading.failure}", results.path) as failed:
+            return render_page(read_recorded_case(Path(own.path)), own, check_options, template)
+        content["leading"] = ""
+        content["alerts"] += escape_parts([("warning", failed)])
+    return template.render()
+
+
+def _prepare_part(results: Results, row: AssessedRow, check_options: Sequence[str]) -> dict[str, Any]:
+    own = results.parts[row.part]
+    commands = [
+        ("full evidence", [shlex.join(["splitbrain", "open", own.path, *check_options])]),
+        ("run again", [shlex.join(["splitbrain", "run", own.path])]),
+    ]
+    # Warnings and notes are shown once for all parts.
+    summary = [part for part in build_summary_parts(own)[1:] if part[0] not in ("warning", "note")]
+    return {
+        "name": escape_line(rows.name_row(results, row)),
+        "verdict": rows.format_row_verdict(row, own),
+        "style": rows.choose_style(row),
+        "parts": [("outcome", rows.describe_part(own)), *summary, *escape_parts(commands)],
+    }
