@@ -1,7 +1,7 @@
 """Judges an assessment from the results of its parts, and combines those into one `Results`.
 
-Fields that describe one history, such as `example` and `coverage`, are those of the *leading* part, which is the worst one. Lists and counts
-cover all parts.
+Fields that describe one history, such as `example` and `coverage`, are those of the *leading* part, which is the worst one. Lists and
+counts cover all parts.
 """
 
 from __future__ import annotations

@@ -227,6 +227,7 @@ class AtEnd(msgspec.Struct):
     lost            when the items that are on no node disappeared
     example         one of the missing items, in a sentence, if the checker reports no `lost-write` anomalies
     behind          node -> the nodes whose final reads have something that its own lack
+    part            in an assessment: the part that it is about, unless that is the leading one
     """
 
     of: str
@@ -244,6 +245,7 @@ class AtEnd(msgspec.Struct):
     lost: list[Loss] = []
     example: str = ""
     behind: dict[str, list[str]] = {}
+    part: str = ""
 
     def add(self, must: Collection[Hashable], shown: Mapping[str, Collection[Hashable]], nodes: Sequence[str]) -> frozenset[Hashable]:
         """Count one object (a set, an account, a list), and return its items that are on no node.
@@ -311,6 +313,7 @@ class Anomaly(msgspec.Struct, omit_defaults=True):
     rests_on   the assumptions without which it disappears, each with the option that changes it
     failed     the invocation and completion of a failed operation that wrote the value, if no other one did
     sql        the SQL of its operations, if the run had varied SQL
+    part       in an assessment: the part that has it with its `ops`, unless that is the leading one
     """
 
     type: str
@@ -327,6 +330,7 @@ class Anomaly(msgspec.Struct, omit_defaults=True):
     failed: list[int] = []
     allowed: bool = False
     sql: Sql | None = None
+    part: str = ""
 
 
 class Reason(msgspec.Struct, frozen=True, omit_defaults=True):
