@@ -14,6 +14,7 @@ from splitbrain.harness.store.assessment import Acceptance, Part
 from splitbrain.harness.store.results import Results
 
 CRASH, NOT_RECOVERED = "unexpected-exit", "not-recovered"
+NOT_PLAYED = "row-not-played"
 HEALING_S = 0.5  # a node may serve this long before the end of its fault is recorded
 
 
@@ -31,7 +32,7 @@ def judge_row(part: Part, results: Results, is_cache: bool, accepted: Mapping[st
                 finding.exceeds = _explain_excess(finding, acceptance, row, results)
                 finding.accepted = "" if finding.exceeds else acceptance.reason
         if row.findings and not any(finding.fails for finding in row.findings):
-            row.reasons = list(_list_hidden_doubts(results))
+            row.reasons = list(_list_hidden_doubts(part, results))
             row.valid = "unknown" if row.reasons else True
     elif results.valid is not True:
         row.valid = "unknown"
@@ -128,8 +129,10 @@ def _explain_excess(finding: RowFinding, acceptance: Acceptance, row: AssessedRo
     return ""
 
 
-def _list_hidden_doubts(results: Results) -> Iterator[Reason]:
+def _list_hidden_doubts(part: Part, results: Results) -> Iterator[Reason]:
     """Yield what would have made an invalid part unknown, had it found nothing."""
+    if part.is_missing:
+        yield Reason(NOT_PLAYED, part.not_played or "its run is incomplete")
     if results.cut_short:
         yield Reason(CUT_SHORT, "the run was cut short", results.cut_short)
     for name, checker in results.checkers.items():

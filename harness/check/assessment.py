@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from splitbrain.harness.check.assessed_row import judge_row
+from splitbrain.harness.check.assessed_row import NOT_PLAYED, judge_row
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.verdict import CUT_SHORT, SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
@@ -21,7 +21,7 @@ from splitbrain.harness.store.assessment import EPISODES, AssessmentRecord, Part
 from splitbrain.harness.store.files import is_regular_file
 from splitbrain.harness.store.results import Results
 
-NOT_PLAYED, EPISODES_UNDECIDED = "row-not-played", "episodes-undecided"
+EPISODES_UNDECIDED = "episodes-undecided"
 # More time would have settled these reasons of the episodes.
 LACK_OF_TIME = frozenset({"fault-not-tested", "not-exercised", "idle-line", "too-few-operations", "allowed-anomalies"})
 _SEVERITY: dict[bool | str, int] = {True: 0, "unknown": 1, False: 2}

@@ -17,6 +17,7 @@ from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.masking import mask_urls
 from splitbrain.harness.core.registry import ALLOW_CODE, Untrusted, UntrustedCodeError
 from splitbrain.harness.core.util.formatting import escape_lines
+from splitbrain.harness.store.assessment import find_leading_part, locate_part
 from splitbrain.harness.store.files import read_regular_file
 from splitbrain.harness.store.kinds import HISTORY_RUN, SWEEP_FILE, identify_run
 from splitbrain.harness.store.results import Results
@@ -62,6 +63,17 @@ def use_stored_verdict(folder: Path, request: CheckRequest, refusal: str) -> Res
     print(escape_lines(f"{folder}: {NOT_CHECKED}, because {refusal}"), file=sys.stderr, flush=True)
     results.notes.insert(0, NOT_CHECKED)
     return results
+
+
+def choose_history_run(folder: Path, anomaly: str = "") -> Path:
+    """Return the worst part of an assessment, or the worst that has this anomaly. Any other path is returned as it is."""
+    leading = find_leading_part(folder)
+    if not anomaly or leading == folder or (results := read_results(folder)) is None:
+        return leading
+    from splitbrain.harness.experiments.crash_names import has_finding
+
+    matching = (locate_part(folder, name) for name, own in results.parts.items() if has_finding(msgspec.to_builtins(own), anomaly))
+    return next(filter(None, matching), leading)
 
 
 def require_history(folder: Path, lacks: str) -> None:

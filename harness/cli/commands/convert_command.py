@@ -15,11 +15,12 @@ from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
+from splitbrain.harness.store.assessment import find_leading_part
 
 
 def convert_command(source: Path, to: Path, format: str, to_format: str) -> int:
     """Convert the history and print the number of operations."""
-    source = resolve_history_path(source)
+    source = find_leading_part(resolve_history_path(source))
     require_history(source, "history to convert")
 
     def convert() -> tuple[History, str]:

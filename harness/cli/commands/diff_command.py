@@ -27,6 +27,7 @@ from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.harness.core.registry import Untrusted
 from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.store.assessment import find_leading_part
 from splitbrain.harness.store.plan import Plan, check_attach, locate_files, read_plan
 from splitbrain.harness.store.resolve import make_target
 from splitbrain.harness.store.runs import find_stored_run
@@ -61,6 +62,7 @@ def diff_command(plan: Plan, options: DiffOptions) -> int:
     duration_s = parse_duration_option(options.lasts) if options.lasts else math.inf if options.watch else 0.0
     folder = find_stored_run(Path(plan.store), options.run).resolve() if options.run else None  # resolved because `latest` is a symlink
     if folder is not None:
+        folder = find_leading_part(folder)
         require_history(folder, "replicas to compare")
         plan = _read_run_plan(folder, plan)
     plan.target_options |= parse_key_values(list(options.options), "-o")

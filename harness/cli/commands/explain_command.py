@@ -16,7 +16,7 @@ from splitbrain.harness.check.checking import check_case, check_run
 from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.check.shrink import shrink
 from splitbrain.harness.cli.options import resolve_history_path, validate_request
-from splitbrain.harness.cli.stored_verdict import use_stored_verdict
+from splitbrain.harness.cli.stored_verdict import choose_history_run, use_stored_verdict
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import UntrustedCodeError
@@ -54,10 +54,14 @@ def explain_command(path: Path, request: CheckRequest, output: OutputOptions) ->
     validate_request(request)
     _validate_output_options(output)
     path = resolve_history_path(path)
+    needs_one_history = output.minimize or output.dot or output.anomaly
+    source = choose_history_run(path, output.anomaly) if needs_one_history else path
     try:
-        case, results = _check_history(path, request, output)
+        case, results = _check_history(source, request, output)
     except OSError as error:
         raise UsageError(f"{path} cannot be read: {error.strerror}", way_out="give a run's folder or a history file") from error
+    if results.assessed is not None:
+        return _explain_rows(results, request, output)
     if case is None:
         return _explain_findings(make_report(results), request, output)
     selected = _rank_anomalies(results, output.anomaly)
@@ -90,6 +94,22 @@ def _rank_anomalies(results: Results, wanted: str) -> list[Anomaly]:
     return sorted(selected, key=lambda anomaly: (anomaly is not example, anomaly.type != example.type, anomaly.type not in results.broken))
 
 
+def _explain_rows(results: Results, request: CheckRequest, output: OutputOptions) -> int:
+    """Print an assessment's table, and explain each part that has a finding."""
+    from splitbrain.harness.report.assessment.report import AssessmentReport
+    from splitbrain.harness.report.assessment.rows import list_played
+
+    report = AssessmentReport(results)
+    rows = [row for row in list_played(results) if row.findings]
+    print(report.format(in_full=not rows))
+    for row in rows:
+        own = report.results.parts[row.part]
+        print("", report.format_title(row), "", sep="\n", flush=True)
+        with isolate_failure(f"explaining {own.path}", results.path):
+            print(_format_explanation(read_recorded_case(Path(own.path)), own, output.most, ""))
+    return results.exit_code
+
+
 def _explain_findings(report: RunReport, request: CheckRequest, output: OutputOptions) -> int:
     """Print the findings of a run without a history, and explain the runs that show them."""
     if output.minimize or output.dot or output.anomaly:
@@ -115,7 +135,7 @@ def _check_history(path: Path, request: CheckRequest, output: OutputOptions) -> 
         stored = None if output.minimize else use_stored_verdict(path, request, str(refusal))
         if stored is None:
             raise
-        return read_recorded_case(path), stored
+        return (read_recorded_case(path) if stored.assessed is None else None), stored
 
 
 def _validate_output_options(output: OutputOptions) -> None:

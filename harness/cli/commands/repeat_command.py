@@ -27,6 +27,7 @@ from splitbrain.harness.experiments.single_run import RunEnd, complete_run, run_
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.run.preparation.decision import Decision
+from splitbrain.harness.store.assessment import find_leading_part
 from splitbrain.harness.store.kinds import SCENARIO_RUN, identify_run, is_stored_run
 from splitbrain.harness.store.plan import Plan, locate_files, read_plan
 from splitbrain.harness.store.results import Results
@@ -117,6 +118,7 @@ def _read_original(options: Mapping[str, Any], explicit: set[str]) -> tuple[Path
         hint = "run the test until it is invalid, then: splitbrain run store/latest --repeat 10"
         raise UsageError("--repeat needs the folder of a stored run", way_out=hint)
     folder = folder.parent / folder.readlink() if folder.is_symlink() else folder
+    folder = find_leading_part(folder)
     results = read_results(folder)
     if results is not None and (runs := make_report(results).list_finding_runs()):
         folder, results = runs[0], read_results(runs[0])

@@ -18,7 +18,7 @@ import msgspec
 from splitbrain.harness.cli.commands.url_commands import split_urls
 from splitbrain.harness.cli.options import parse_duration_option
 from splitbrain.harness.cli.replay import Replay
-from splitbrain.harness.cli.stored_verdict import read_results, require_history
+from splitbrain.harness.cli.stored_verdict import choose_history_run, read_results, require_history
 from splitbrain.harness.clusters.admission import CONSENT_HINT, NOTHING_WRITTEN, is_agreed, print_notices
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, SplitbrainError, UsageError
@@ -70,7 +70,9 @@ def shrink_command(run: str, options: ShrinkOptions) -> int:
         raise UsageError(f"--jobs {options.jobs} is not a number of runs", way_out="use --jobs 1 or more")
     limit_s = parse_duration_option(options.for_)
     run, urls = split_urls(run, options.urls)
-    folder = find_stored_run(Path(options.store), run or "latest")
+    named = find_stored_run(Path(options.store), run or "latest")
+    output = named / "shrunk"
+    folder = choose_history_run(named, options.anomaly)
     require_history(folder, "fault schedule to shrink")
     case, anomaly = _read_test_case(folder, options.allow_code, urls), _choose_anomaly(folder, options.anomaly)
     schedule, case.plan.schedule = case.plan.schedule, ""  # each case brings its own
@@ -95,15 +97,15 @@ def shrink_command(run: str, options: ShrinkOptions) -> int:
     shrinker = RunShrinker(anomaly, Path(options.store), options.jobs, until, _print_step, confirmed_by_user, attached)
     print(f"{anomaly} in {folder.name}: {describe_case(case)}", flush=True)
     with report_write_errors(folder, "nothing was run"):
-        _remove_link(folder / "shrunk")
-    if earlier := shrinker.resume(folder / "shrunk" / "attempts.json"):
+        _remove_link(output)
+    if earlier := shrinker.resume(output / "attempts.json"):
         _print_step(f"resuming after {format_count(earlier, 'run')}")
     url_words = " URL" * len(urls) if list(case.plan.attach.urls) != case.plan.urls else ""
     try:
         with forward_signals():
             start = shrinker.find_relative_case(_list_candidates(case.plan, schedule, folder, shrinker))
             if start is not None:  # that is most of the answer, so the user need not wait for the rest
-                _print_step(f"to replay that already: splitbrain run {_write_result(start, folder / 'shrunk', attached)}{url_words}")
+                _print_step(f"to replay that already: splitbrain run {_write_result(start, output, attached)}{url_words}")
             else:
                 baseline = shrinker.measure_baseline(case, BASELINE_RUNS)
                 _print_step(f"original run: {baseline if baseline.rate.tried else 'out of time'}")
@@ -115,7 +117,7 @@ def shrink_command(run: str, options: ShrinkOptions) -> int:
         return EXIT_INTERRUPTED
     is_decided = confirmed.is_decided or not confirmed.rate.tried
     shrinker.finish(is_decided)
-    plan_path = _write_result(shrunk, folder / "shrunk", attached)
+    plan_path = _write_result(shrunk, output, attached)
     _print_result(case, shrunk, confirmed, shrinker, is_decided)
     print(f"replay  splitbrain run {plan_path}{url_words}")
     return 0 if is_decided else EXIT_UNKNOWN

@@ -31,8 +31,11 @@ from splitbrain.harness.cli.web.listing import Listing, format_csv, list_setting
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.masking import mask_bytes
 from splitbrain.harness.core.registry import ALLOW_CODE, UntrustedCodeError
+from splitbrain.harness.report.assessment.rows import list_table_cells
 from splitbrain.harness.report.fault_costs import list_cost_rows
 from splitbrain.harness.report.kinds import make_report
+from splitbrain.harness.report.summary import TABLE_LABEL
+from splitbrain.harness.store.assessment import list_part_folders
 from splitbrain.harness.store.files import iter_masked_blocks, list_regular_files
 from splitbrain.harness.store.results import Results
 
@@ -64,7 +67,8 @@ def create_app(store: Path, hosts: Collection[str]) -> Starlette:
         if read_stored_results(folder) is None and (await run_in_threadpool(read_live_state, folder))["running"]:
             return render("running.html.jinja", run=folder.name)
         try:
-            _reject_outside_links(folder)
+            for each in (folder, *list_part_folders(folder)):
+                _reject_outside_links(each)
             temporary = await run_in_threadpool(ensure_report_page, folder)
             return FileResponse(
                 temporary, headers=HEADERS, background=None if temporary.parent == folder else BackgroundTask(temporary.unlink)
@@ -122,8 +126,8 @@ def _describe_side(name: str, folder: Path, results: Results) -> dict[str, Any]:
     report = make_report(results)
     return {
         "name": name,
-        "said": report.list_parts(),
-        "costs": list_cost_rows(results),
+        "said": [part for part in report.list_parts() if part[0] != TABLE_LABEL],
+        "costs": list_cost_rows(results) if results.assessed is None else list_table_cells(results),
         "details": "\n".join(report.format_details()),
         "plan": list_settings(folder),
     }

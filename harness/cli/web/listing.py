@@ -32,7 +32,16 @@ from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.live import describe_progress
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import is_regular_file
-from splitbrain.harness.store.kinds import SWEEP_FILE, SWEEP_PREFIX, TRIALS_FILE, find_plan, identify_run, list_recordings
+from splitbrain.harness.store.kinds import (
+    ASSESSMENT,
+    CRASH_SWEEP,
+    SWEEP_FILE,
+    SWEEP_PREFIX,
+    TRIALS_FILE,
+    find_plan,
+    identify_run,
+    list_recordings,
+)
 from splitbrain.harness.store.plan import Plan, read_plan
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import list_stored_runs
@@ -181,7 +190,10 @@ def is_running(folder: Path) -> bool:
     """Return whether the run has not ended and has written to its files in the last 30 seconds."""
     recording = list_recordings(folder)[-1]
     events = read_events(recording / "events.jsonl")
-    has_ended = any(event.get("phase") == "end" for event in events) if recording == folder else (folder / SWEEP_FILE).exists()
+    if recording == folder:
+        has_ended = any(event.get("phase") == "end" for event in events)
+    else:
+        has_ended = (folder / ("results.json" if identify_run(folder) is ASSESSMENT else SWEEP_FILE)).exists()
     if not events or has_ended:
         return False
     newest = max((recording / name).stat().st_mtime for name in LIVE_FILES if (recording / name).is_file())
@@ -190,7 +202,8 @@ def is_running(folder: Path) -> bool:
 
 def read_live_state(folder: Path) -> dict[str, Any]:
     """Return the live state of a run: phase, elapsed seconds, recent outcomes, responsive nodes and active faults."""
-    *earlier, recording = list_recordings(folder)  # the runs of a sweep after its first repeat a single crash
+    *earlier, recording = list_recordings(folder)
+    is_confirming = bool(earlier) and identify_run(folder) is CRASH_SWEEP  # its runs after the first repeat a single crash
     events = read_events(recording / "events.jsonl")
     steps = [event for event in events if event["event"] in ("phase", PROGRESS)] or [{"event": "phase", "phase": "preparing", "time": 0}]
     names = read_node_labels(events) | read_services(events)
@@ -216,7 +229,7 @@ def read_live_state(folder: Path) -> dict[str, Any]:
             active[last_invoked.get(op["process"], op["index"])] = label_nodes(f"{op['f']} {describe_value(value)}", names)
     return {
         "running": is_running(folder),
-        "phase": ("confirming a finding: " if earlier else "") + (steps[-1].get("phase") or describe_progress(steps[-1])),
+        "phase": ("confirming a finding: " if is_confirming else "") + (steps[-1].get("phase") or describe_progress(steps[-1])),
         "seconds": round((latest_ns or steps[-1]["time"]) / 1e9, 1),
         "latest": {name: counts[name] for name in ("ok", "fail", "info")},
         "nodes": {names.get(node, node): latest_ns - ok_ns < SILENT_NS for node, ok_ns in sorted(last_ok.items())},

@@ -104,6 +104,11 @@ def list_table_rows(results: Results, service: AssessedService) -> Iterator[Tabl
             yield TableRow(escape_line(part.says), (), "unknown" if part.is_missing else "muted", escape_line(describe_absence(part)))
 
 
+def list_table_cells(results: Results) -> list[list[str]]:
+    """Return the rows that were played as unescaped cells, the heading first."""
+    return [list(HEADING), *([name_row(results, row), *_list_cells(row, results.parts[row.part])] for row in results.assessment)]
+
+
 def choose_style(row: AssessedRow) -> str:
     """Return the page's class for a row's verdict."""
     if row.valid is False:
