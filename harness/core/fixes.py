@@ -13,6 +13,21 @@ Mechanism = Literal[
 ]
 
 
+class Change(msgspec.Struct, frozen=True, omit_defaults=True):
+    """How a Compose override makes a fix.
+
+    program   what it configures: "redis", "postgres", "patroni", "mysql" (also for MariaDB), "nats" or "pg_basebackup"
+    settings  each as NAME=VALUE
+    caution   what needs care when it is applied to existing data, in one sentence without a period
+    obstacle  why no override can make it safely, as a clause
+    """
+
+    program: str = ""
+    settings: tuple[str, ...] = ()
+    caution: str = ""
+    obstacle: str = ""
+
+
 class Risk(msgspec.Struct, frozen=True, omit_defaults=True):
     """A setting that can lose writes or give stale reads. A verdict names it only if the evidence fits one of its mechanisms.
 
@@ -22,6 +37,7 @@ class Risk(msgspec.Struct, frozen=True, omit_defaults=True):
     action      what to change, likewise
     options     the target's options that make this change, each as NAME=VALUE
     cost        what the change costs, such as latency or availability, as a clause without a period
+    change      for built-in targets: how a Compose override makes the change
     """
 
     mechanisms: tuple[Mechanism, ...]
@@ -29,6 +45,7 @@ class Risk(msgspec.Struct, frozen=True, omit_defaults=True):
     action: str
     options: tuple[str, ...] = ()
     cost: str = ""
+    change: Change | None = None
 
 
 class FoundRisk(msgspec.Struct):
@@ -55,6 +72,8 @@ class Fix(msgspec.Struct, omit_defaults=True):
     client     true if the change is to the clients, and false if it is to the servers
     options    the target's options that make this change in a run, each as NAME=VALUE
     cost       what the change costs, such as latency or availability
+    nodes      with `change`: the nodes that need it
+    change     how a Compose override makes it
     """
 
     says: str
@@ -63,6 +82,8 @@ class Fix(msgspec.Struct, omit_defaults=True):
     client: bool = False
     options: list[str] = []
     cost: str = ""
+    nodes: list[str] = []
+    change: Change | None = None
 
     def describe(self) -> str:
         """Return the fix as a verdict shows it."""

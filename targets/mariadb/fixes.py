@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from splitbrain.harness.core.fixes import Mechanism, Risk
+from splitbrain.harness.core.fixes import Change, Mechanism, Risk
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.mariadb import topology
@@ -22,6 +22,7 @@ READS_WAIT = 1  # the bit of wsrep_sync_wait for SELECT and BEGIN
 LONGEST_TIMEOUT_MS = 2**32 - 1  # semi-synchronous replication cannot be told to wait forever
 SAFE_TIMEOUT_MS = 3_600_000  # no fault of a run lasts this long
 MYSQL_RENAMED_PLUGINS = (8, 0, 26)  # from master and slave to source and replica
+SEMI_SYNC = Change(obstacle="as a flag, it can make the image's first start wait forever for a replica")
 
 
 async def read_server_risks(access: Access) -> list[Risk]:
@@ -50,10 +51,12 @@ def list_sync_risks(settings: Mapping[str, str]) -> list[Risk]:
         mechanism, event = LOSSES_BY_FLUSH_MODE[mode]
         says = f"{FLUSH} is {mode}, so {event} loses about the last second of commits"
         action = "Set it to 1, and set sync_binlog = 1" if has_unsynced_binlog else "Set it to 1"
-        return [Risk((mechanism,), says, action, ("flush=1",), "each commit waits for the disk")]
+        change = Change("mysql", (f"{FLUSH}=1", "sync_binlog=1") if has_unsynced_binlog else (f"{FLUSH}=1",))
+        return [Risk((mechanism,), says, action, ("flush=1",), "each commit waits for the disk", change)]
     if mode == "1" and has_unsynced_binlog:  # MariaDB's mode 3 does not rely on the binary log
         says = f"sync_binlog is {sync_binlog}, so a power cut loses commits whose binary log is not yet on disk"
-        return [Risk(("power-cut",), says, "Set sync_binlog = 1", cost="each commit waits for the disk a second time")]
+        change = Change("mysql", ("sync_binlog=1",))
+        return [Risk(("power-cut",), says, "Set sync_binlog = 1", cost="each commit waits for the disk a second time", change=change)]
     return []
 
 
@@ -75,12 +78,14 @@ def list_replication_risks(settings: Mapping[str, str], replicas: int) -> list[R
             action = f"Install the plug-ins semisync_{source} and semisync_{replica}. {action}"
         if replicas > 1:
             action += f". {PROMOTE_MOST_ADVANCED}"
-        return [Risk(("failover",), "replication is asynchronous, so a replica that is promoted may be behind", action, cost=cost)]
+        says = "replication is asynchronous, so a replica that is promoted may be behind"
+        return [Risk(("failover",), says, action, cost=cost, change=SEMI_SYNC)]
     timeout_ms = int(settings[f"{prefix}_timeout"])
     if waits_alone and timeout_ms >= SAFE_TIMEOUT_MS:
         return []
     setting = f"{prefix}_timeout is {timeout_ms} ms" if waits_alone else f"{prefix}_wait_no_{replica} is off"
-    return [Risk(("lone-primary",), f"{setting}, so a primary without replicas goes on to commit alone", f"Set {waiting}", cost=cost)]
+    says = f"{setting}, so a primary without replicas goes on to commit alone"
+    return [Risk(("lone-primary",), says, f"Set {waiting}", cost=cost, change=SEMI_SYNC)]
 
 
 def _choose_role_words(settings: Mapping[str, str]) -> tuple[str, str]:

@@ -23,10 +23,24 @@ PRIMARY_ALONE = Risk(
     ("w=majority",),
     cost="each write waits for a majority of the members",
 )
+NO_JOURNAL = Risk(
+    ("crash",),  # the journal's buffer is in the server's memory
+    "the write concern lacks j: true, so a crash or a power cut loses the writes since the journal's last sync",
+    "Have clients write with j: true",
+    ("journal=true",),
+    cost="each write waits for the disk",
+)
 
 
 async def read_client_risks(access: Access) -> list[Risk]:
-    """Return the risk in the run's write concern, if it has one."""
+    """Return the risks in the run's write concern. By default, a majority implies the journal."""
+    risks = await _read_failover_risks(access)
+    if str(access.options["w"]) != "majority" and not access.options["journal"]:
+        risks.append(NO_JOURNAL)
+    return risks
+
+
+async def _read_failover_risks(access: Access) -> list[Risk]:
     if str(access.options["w"]) != "1":
         return []
     try:

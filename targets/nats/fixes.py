@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.fixes import Risk
+from splitbrain.harness.core.fixes import Change, Risk
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.http_get import get_json_object
 from splitbrain.targets.nats import start, topology
@@ -20,6 +20,7 @@ PERIODIC_SYNC = Risk(
     SYNC_ALWAYS,
     ("sync=always",),
     SYNC_COST,
+    Change("nats", ("sync_interval=always",)),
 )
 DIRECT_GETS = Risk(
     ("stale-read",),  # any replica may answer, whichever server the client is connected to
@@ -39,7 +40,8 @@ async def read_server_risks(access: Access) -> list[Risk]:
     if tuple(map(int, re.findall(r"\d+", version)[:2])) < SYNC_INTERVAL_SINCE:
         says = f"NATS {version} cannot sync each message, so a power cut loses those since the last sync"
         newest = list(start.RECIPES)[-1]
-        return [Risk(("power-cut",), says, SYNC_ALWAYS, (f"version={newest}", "sync=always"), SYNC_COST)]
+        change = Change(obstacle=f"NATS {version} lacks this setting, so its image must be upgraded first")
+        return [Risk(("power-cut",), says, SYNC_ALWAYS, (f"version={newest}", "sync=always"), SYNC_COST, change)]
     return [] if await _syncs_always(access) else [PERIODIC_SYNC]
 
 
@@ -52,6 +54,8 @@ async def _syncs_always(access: Access) -> bool:
     if access.node.instance is None:  # the run has written this server's configuration
         return bool(access.options["sync"] == "always")
     port = access.node.port("monitor", 0)
+    if not port and access.node.instance.syncs is not None:
+        return access.node.instance.syncs
     if not port:
         raise Definite("sync_interval shows only on the monitoring port, which nats-server -m 8222 opens")
     state = await get_json_object(access.endpoint(port), "/jsz")

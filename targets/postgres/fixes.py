@@ -11,7 +11,7 @@ from __future__ import annotations
 import msgspec
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.fixes import Risk
+from splitbrain.harness.core.fixes import Change, Risk
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.database import require_primaries, serving_nodes
@@ -28,7 +28,11 @@ NO_FSYNC = Risk(
     "Set fsync = on, and then run initdb --sync-only on the data directory, to sync what was written before",
     ("fsync=true",),
     "each commit waits for the disk",
+    Change("postgres", ("fsync=on",), "Data that was written without fsync is safe only after initdb --sync-only on its directory"),
 )
+SYNCHRONOUS_COMMIT = Change("postgres", ("synchronous_commit=on",))
+SET_IN_CATALOG = Change(obstacle="ALTER ROLE or ALTER DATABASE has set it, which overrides the server's configuration")
+STANDBY_NAMES = Change(obstacle="as a flag, it can make the image's first start wait forever for a standby")
 RISKS_BY_COMMIT_MODE = {
     "off": Risk(
         ("crash", "failover"),
@@ -36,6 +40,7 @@ RISKS_BY_COMMIT_MODE = {
         "Set synchronous_commit = on",
         ("commit=on",),
         COMMIT_COST,
+        SYNCHRONOUS_COMMIT,
     ),
     "local": Risk(
         ("failover",),
@@ -43,12 +48,16 @@ RISKS_BY_COMMIT_MODE = {
         "Set synchronous_commit = on",
         ("commit=on",),
         COMMIT_COST,
+        SYNCHRONOUS_COMMIT,
     ),
 }
 NO_SYNCHRONOUS_STANDBY = "synchronous_standby_names is empty, so a replica that is promoted may be behind"
 IN_RUNNING_PATRONI = "with patronictl edit-config"
 # That command stores a setting with the data, and a copy starts without any.
 IN_COPIED_PATRONI = f"under bootstrap.dcs in Patroni's configuration, and in an existing cluster also {IN_RUNNING_PATRONI}"
+IN_SET_UP = "Do so in the project's start-up or with --set-up too, since a copy starts without the running cluster's settings"
+BOOTSTRAP_CAUTION = f"Patroni reads bootstrap.dcs only when it creates a cluster: change an existing one {IN_RUNNING_PATRONI}"
+STORED_BY_MANAGER = Change(obstacle="the failover manager keeps this setting with its data")
 # These managers write synchronous_standby_names themselves, so the change must be made through them.
 ACTIONS_BY_MANAGER = {
     "patroni": f"Set synchronous_mode: true {IN_RUNNING_PATRONI}",
@@ -65,11 +74,13 @@ PATRONI_ASYNCHRONOUS = Risk(
     "synchronous_mode is off, so Patroni may promote a replica that is behind",
     ACTIONS_BY_MANAGER["patroni"],
     cost=PATRONI_COST,
+    change=Change("patroni", ("bootstrap.dcs.synchronous_mode=true",), BOOTSTRAP_CAUTION),
 )
 PATRONI_NOT_STRICT = Risk(
     ("lone-primary",),
     "synchronous_mode_strict is off, so Patroni lets the primary commit alone while it has no replica",
     f"Set synchronous_mode_strict: true {IN_RUNNING_PATRONI}",
+    change=Change("patroni", ("bootstrap.dcs.synchronous_mode_strict=true",), BOOTSTRAP_CAUTION),
 )
 MIXED_COMMITS = Risk(
     ("crash", "failover"),
@@ -94,12 +105,36 @@ async def read_server_risks(access: Access) -> list[Risk]:
     if _count_standbys(access):
         risks += await _read_replication_risks(access)
     if commit_mode in RISKS_BY_COMMIT_MODE:
-        risks.append(RISKS_BY_COMMIT_MODE[commit_mode])
+        risks.append(await _read_commit_risk(access, commit_mode))
     if fsync == "off":
         risks.append(NO_FSYNC)
+    if _get_manager(access) == "patroni":
+        risks = list(map(_fit_to_patroni, risks))
     if with_defaults(access.site, SiteDefaults).is_copy:
-        return [msgspec.structs.replace(risk, action=risk.action.replace(IN_RUNNING_PATRONI, IN_COPIED_PATRONI)) for risk in risks]
+        return list(map(fit_to_copy, risks))
     return risks
+
+
+def fit_to_copy(risk: Risk) -> Risk:
+    """Return the risk with an action that the next copy will have too."""
+    if risk.change == STORED_BY_MANAGER:
+        return msgspec.structs.replace(risk, action=f"{risk.action}. {IN_SET_UP}")
+    return msgspec.structs.replace(risk, action=risk.action.replace(IN_RUNNING_PATRONI, IN_COPIED_PATRONI))
+
+
+def _fit_to_patroni(risk: Risk) -> Risk:
+    """Move a server's setting into Patroni's local parameters, which override those that the cluster has stored."""
+    if risk.change is None or risk.change.program != "postgres":
+        return risk
+    settings = tuple(f"postgresql.parameters.{setting}" for setting in risk.change.settings)
+    return msgspec.structs.replace(risk, change=Change("patroni", settings, risk.change.caution))
+
+
+async def _read_commit_risk(access: Access, mode: str) -> Risk:
+    ((source,),) = await topology.ask(access, "select source from pg_settings where name = 'synchronous_commit'")
+    if source in ("global", "database", "user", "database user"):
+        return msgspec.structs.replace(RISKS_BY_COMMIT_MODE[mode], change=SET_IN_CATALOG)
+    return RISKS_BY_COMMIT_MODE[mode]
 
 
 async def read_client_risks(access: Access) -> list[Risk]:
@@ -113,7 +148,7 @@ async def read_client_risks(access: Access) -> list[Risk]:
 
 
 async def _read_replication_risks(access: Access) -> list[Risk]:
-    manager = access.node.instance.role if access.node.instance is not None else ""
+    manager = _get_manager(access)
     if manager == "patroni" and (risks := await _read_patroni_risks(access)) is not None:
         return risks
     if manager not in ACTIONS_BY_MANAGER:
@@ -143,7 +178,7 @@ def list_naming_risks(setting: str, receivers: Receivers) -> list[Risk]:
     action += ", and on each standby name the other servers likewise"
     if len(receivers.standbys) > 1:
         action += f". {PROMOTE_MOST_ADVANCED}"
-    return [Risk(("failover",), says, action, ("replication=synchronous",), describe_waiting_cost(len(receivers.standbys)))]
+    return [Risk(("failover",), says, action, ("replication=synchronous",), describe_waiting_cost(len(receivers.standbys)), STANDBY_NAMES)]
 
 
 def build_manager_risk(manager: str, standbys: int) -> Risk:
@@ -156,7 +191,8 @@ def build_manager_risk(manager: str, standbys: int) -> Risk:
         cost = f"a third server; {describe_waiting_cost(2)}"
     elif manager == "CloudNativePG":
         cost += "; there is no failover unless a replica is known to have every commit"
-    return Risk(("failover",), NO_SYNCHRONOUS_STANDBY, action, cost=cost)
+    change = PATRONI_ASYNCHRONOUS.change if manager == "patroni" else STORED_BY_MANAGER
+    return Risk(("failover",), NO_SYNCHRONOUS_STANDBY, action, cost=cost, change=change)
 
 
 async def _read_patroni_risks(access: Access) -> list[Risk] | None:
@@ -175,6 +211,10 @@ async def _read_patroni_risks(access: Access) -> list[Risk] | None:
 async def _read_standby_setting(access: Access) -> str:
     ((names,),) = await topology.ask(access, "show synchronous_standby_names")
     return str(names)
+
+
+def _get_manager(access: Access) -> str:
+    return access.node.instance.role if access.node.instance is not None else ""
 
 
 def _count_standbys(access: Access) -> int:

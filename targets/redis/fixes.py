@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.fixes import Risk
+from splitbrain.harness.core.fixes import Change, Risk
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.redis import topology
@@ -24,12 +24,19 @@ NO_APPEND_ONLY_FILE = Risk(
     "Turn on persistence: set appendonly yes and appendfsync always, first by CONFIG SET and then in the configuration",
     SYNC_EVERY_WRITE,
     SYNC_COST,
+    Change(
+        "redis",
+        ("appendonly=yes", "appendfsync=always"),
+        "Redis ignores its snapshot and starts empty if a restart turns appendonly on: on a server with data, first run "
+        "CONFIG SET appendonly yes, and wait until INFO persistence shows that the rewrite has succeeded",
+    ),
 )
 NO_SYNC_DURING_SAVE = Risk(
     ("power-cut",),
     "no-appendfsync-on-rewrite is yes, so nothing is synced during a save or a rewrite, whatever appendfsync says",
     "Set no-appendfsync-on-rewrite no",
     cost="writes may stall while a save keeps the disk busy",
+    change=Change("redis", ("no-appendfsync-on-rewrite=no",)),
 )
 REPLICA_READS = Risk(
     ("replica-read",),
@@ -50,7 +57,8 @@ async def read_server_risks(access: Access) -> list[Risk]:
     if policy == "always":
         return risks
     says = f"appendfsync is {policy}, so a power cut loses the writes since the last sync"
-    return [Risk(("power-cut",), says, "Set appendfsync always", SYNC_EVERY_WRITE, SYNC_COST), *risks]
+    change = Change("redis", ("appendfsync=always",))
+    return [Risk(("power-cut",), says, "Set appendfsync always", SYNC_EVERY_WRITE, SYNC_COST, change), *risks]
 
 
 async def read_client_risks(access: Access) -> list[Risk]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -22,7 +23,7 @@ from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, di
 from splitbrain.targets.redis import members
 from splitbrain.targets.redis.connection import RedisConnection
 from splitbrain.targets.redis.memory import EVICT_HINT, Memory, assess_memory
-from splitbrain.targets.redis.reach import add_reach, read_facts
+from splitbrain.targets.redis.reach import ServerFacts, add_reach, read_facts
 from splitbrain.targets.redis.slots import read_slots
 from splitbrain.targets.redis.topology import (
     KEY_PREFIX,
@@ -155,7 +156,18 @@ async def _add_limits(report: Survey, site: Site, infos: InfoByNode, options: Ma
     report = report._replace(connections_per_client=1 if options["reads"] == "primary" else 2)
     folders = {access.node.name: (server.config or {}).get("dir") for access, server in zip(accesses, servers, strict=True)}
     report = report._replace(data_folders={node: (folder,) for node, folder in folders.items() if folder})
+    if all(map(_is_persistence_switched_off, servers)):
+        report = report._replace(cache='save ""')
     return add_reach(report, servers, str(options.get("database") or 0))
+
+
+def _is_persistence_switched_off(server: ServerFacts) -> bool:
+    """Return whether the owner has turned snapshots off, and there is no append-only file."""
+    if server.info.get("aof_enabled") != "0" or (server.config or {}).get("save") != "":
+        return False
+    # Before 6.2, any argument or configuration file cleared the default snapshots, so their absence shows no intent.
+    version = tuple(map(int, re.findall(r"\d+", server.info.get("redis_version", ""))))
+    return version >= (6, 2)
 
 
 async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) -> dict[str, str]:

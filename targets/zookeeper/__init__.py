@@ -81,6 +81,7 @@ class Zookeeper(Database):
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_zookeeper)
     find_primaries = staticmethod(topology.find_primaries)
+    read_server_risks = staticmethod(fixes.read_server_risks)
     read_client_risks = staticmethod(fixes.read_client_risks)
 
     def list_writes(self, prefix: str) -> Sequence[str]:

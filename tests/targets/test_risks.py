@@ -59,7 +59,7 @@ def test_postgres_risks_on_a_standby(monkeypatch, api, manager, config, names, c
         is_primary = access.node.name == "n2"
         if "standby_names" in statement:
             return [(names if is_primary else "",)]
-        return [("on", commit)]
+        return [("default",)] if "select source" in statement else [("on", commit)]
 
     async def find_primaries(site, options):
         return [site.nodes[1]]

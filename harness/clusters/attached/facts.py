@@ -38,6 +38,17 @@ def _read_file_variables(read: ReadFile, env: Mapping[str, str]) -> dict[str, st
     return values
 
 
+def find_main_config(processes: Sequence[Sequence[str]]) -> tuple[str, str]:
+    """Return "nats" or "patroni", and the path of the configuration in its arguments; two empty strings if there is none."""
+    for argv in filter(None, processes):
+        names = [posixpath.basename(word) for word in argv]
+        if names[0] == "nats-server":
+            return "nats", find_option_value(argv, "-c", "--c", "-config", "--config")
+        if names[0].startswith(("python", "patroni")) and names[-2:-1] in (["patroni"], ["patroni.py"]):
+            return "patroni", argv[-1]
+    return "", ""
+
+
 def _read_config_files(read: ReadFile, processes: Sequence[tuple[str, ...]], working_folder: str) -> dict[str, str]:
     """Return path -> content of the configuration files that the processes' arguments name, as `-config=/etc/s3.json` does."""
     paths = {match[1] for argv in processes for word in argv if (match := CONFIG_ARGUMENT.fullmatch(word))}
@@ -49,6 +60,11 @@ def _read_config_files(read: ReadFile, processes: Sequence[tuple[str, ...]], wor
                 paths.add(path)
         if any("patroni" in word for word in argv):  # it may be started as a script; its login and its store are in that file
             paths.update(posixpath.join(working_folder, word) for word in argv if YAML_ARGUMENT.fullmatch(word))
+    program, path = find_main_config(processes)
+    if program == "nats" and path:
+        paths.add(posixpath.join(working_folder, path))
+    elif program == "patroni" and not YAML_ARGUMENT.fullmatch(path):  # it also takes a folder
+        paths.add(posixpath.join(working_folder, path, "patroni.yml"))
     return {path: text for path in sorted(paths) if (text := read(path, MAX_CONFIG_BYTES))}
 
 

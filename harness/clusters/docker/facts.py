@@ -50,7 +50,7 @@ def inspect_containers(engine: Engine, nodes: Sequence[Node], with_data: bool = 
             node, inspections[node.name], tuple(processes_by_node[node.name].values()), parse_listening_ports(tables[node.name])
         )
         each = msgspec.structs.replace(each, started=starts[node.name])
-        read = partial(_read_small_file, engine, inspections[node.name]["Id"])
+        read = partial(read_small_file, engine, inspections[node.name]["Id"])
         facts[node.name] = add_named_files(each, read, inspections[node.name]["Config"].get("WorkingDir") or "/")
     owners = {address: name for name, container in facts.items() for address in container.networks.values() if address}
     # A container without an address has another's socket table.
@@ -85,7 +85,7 @@ def list_processes(engine: Engine, inspection: Mapping[str, Any]) -> list[str]:
     return [" ".join(argv) for argv in _processes(engine, inspection).values()]
 
 
-def _read_small_file(engine: Engine, container: str, path: str, max_bytes: int) -> str | None:
+def read_small_file(engine: Engine, container: str, path: str, max_bytes: int) -> str | None:
     """Return the text of a file in a container, or None if it is missing, too large or not text."""
     try:
         stream, stat = engine.api.get_archive(container, path)

@@ -121,6 +121,7 @@ class Instance(msgspec.Struct, frozen=True):
     failover_s the failover time that follows from the container's configuration files, for `survey`; None if they do not tell
     host_names the container's `host_names`, if the system refers to nodes by them
     keeps_connections  the members of one cluster are always connected, so those that are not belong to another
+    syncs      whether its command line and files make it sync each write, if the server cannot be asked; None if they do not tell
     """
 
     system: str
@@ -135,6 +136,7 @@ class Instance(msgspec.Struct, frozen=True):
     failover_s: float | None = None
     host_names: tuple[str, ...] = ()
     keeps_connections: bool = False
+    syncs: bool | None = None
 
     def __hash__(self) -> int:
         """Hash without the mappings, so that a node with an instance can be a dictionary key."""
@@ -170,6 +172,7 @@ class Survey(NamedTuple):
     manager     the program that fails over, such as Patroni or Sentinel; "" if there is none, or the servers do that themselves
     absent_members  the hosts, by name or address, that the servers list as members but that are not among the nodes
     data_folders  node -> the folders in which its server says that it keeps data; a node that does not tell is left out
+    cache       the setting by which every server's persistence is explicitly switched off; "" if there is none
     """
 
     roles: Mapping[str, str] = {}
@@ -197,6 +200,7 @@ class Survey(NamedTuple):
     manager: str = ""
     absent_members: tuple[str, ...] = ()
     data_folders: Mapping[str, tuple[str, ...]] = {}
+    cache: str = ""
 
 
 def parse_start_time(text: object) -> float:

@@ -114,6 +114,7 @@ class SystemReport(msgspec.Struct):
     not_default  fault -> why the default leaves it out, although it endangers no data
     unpromised  the faults that the system need not survive
     topology    that of the nodes that run the target, so without a helper system
+    cache       the setting by which its persistence is explicitly switched off
     decision    filled in by `look`
 
     `reaches`, `hidden`, `risk`, `fails_over`, `may_be_starting`, `free_connections` and `connections_per_client` are those of the `Survey`.
@@ -159,6 +160,7 @@ class SystemReport(msgspec.Struct):
     absent_members: list[str] = []
     topology: Topology | None = None
     decision: Preview | None = None
+    cache: str = ""
 
     @property
     def title(self) -> str:
@@ -440,7 +442,7 @@ def _apply_survey(report: SystemReport, survey: Survey) -> None:
         report.suggested = ["clients" if kind == "partition" else kind for kind in report.suggested]
     report.holds, report.fails_over = survey.holds, survey.fails_over
     report.warnings, report.answered, report.unsafe = list(survey.warnings), True, bool(survey.unsafe)
-    report.may_be_starting = survey.may_be_starting
+    report.may_be_starting, report.cache = survey.may_be_starting, survey.cache
     report.wrong = survey.unsafe or (survey.trouble and f"{BROKEN_PREFIX}{survey.trouble}")
     report.way_out = report.wrong and (survey.way_out or ("test a copy of it" if survey.unsafe else REPAIR_HINT))
 

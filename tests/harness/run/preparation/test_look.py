@@ -19,7 +19,7 @@ from splitbrain.harness.clusters.detection import (
     detect_systems,
     instance_for_node,
 )
-from splitbrain.harness.clusters.docker.facts import _read_small_file
+from splitbrain.harness.clusters.docker.facts import read_small_file
 from splitbrain.harness.core.errors import Definite, SetupError, UsageError
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
 from splitbrain.harness.core.protocols.target import Node
@@ -258,7 +258,7 @@ def test_secret_is_read_from_its_file_variable():
         "A": "1",
     }
     engine = SimpleNamespace(api=SimpleNamespace(get_archive=get_archive))
-    assert _read_file_variables(lambda path, limit: _read_small_file(engine, "id", path, limit), env) == {"DB_PASSWORD": "s3cret"}
+    assert _read_file_variables(lambda path, limit: read_small_file(engine, "id", path, limit), env) == {"DB_PASSWORD": "s3cret"}
 
 
 def test_drafted_target_for_an_unknown_system_loads(tmp_path):

@@ -1,0 +1,96 @@
+"""Records what a Compose override must know about each container, and what the project's files do not say. No secret is recorded."""
+
+from __future__ import annotations
+
+import contextlib
+import posixpath
+from collections.abc import Mapping, Sequence
+from pathlib import PurePosixPath
+from typing import Any
+
+import msgspec
+import yaml
+from docker.errors import APIError
+
+from splitbrain.harness.clusters.attached.facts import MAX_CONFIG_BYTES, find_main_config
+from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.facts import list_processes, read_small_file
+from splitbrain.harness.core.protocols.containers import parse_start_time
+from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.written_secrets import has_written_secret
+
+LAUNCHES_EVENT = "launches"
+
+
+class ServiceLaunch(msgspec.Struct, omit_defaults=True):
+    """How a container was started.
+
+    entrypoint, command  those of its image; None for one with a secret
+    variables        the names of those that have a value
+    config_path      the configuration that Patroni or NATS was started with
+    config_text      Patroni's, without comments, if a changed copy may be mounted over it
+    config_obstacle  otherwise why not, as a predicate
+    """
+
+    service: str
+    image: str = ""
+    entrypoint: list[str] | None = []
+    command: list[str] | None = []
+    variables: list[str] = []
+    config_path: str = ""
+    config_text: str = ""
+    config_obstacle: str = ""
+
+
+def describe_launches(engine: Engine, nodes: Sequence[Node]) -> dict[str, Any]:
+    """Return the fields of the event. A node whose container or image is gone is left out."""
+    launches = {}
+    for node in nodes:
+        with contextlib.suppress(APIError):
+            launches[node.name] = _inspect(engine, node)
+    return {"nodes": msgspec.to_builtins(launches)}
+
+
+def _inspect(engine: Engine, node: Node) -> ServiceLaunch:
+    container = engine.api.inspect_container(node.label)
+    config = container["Config"]
+    image = engine.api.inspect_image(container["Image"]).get("Config") or {}
+    launch = ServiceLaunch(node.role, config["Image"], _keep_public(image.get("Entrypoint")), _keep_public(image.get("Cmd")))
+    assignments = (text.partition("=") for text in config.get("Env") or ())
+    launch.variables = [name for name, _, value in assignments if value]
+    program, path = find_main_config([line.split() for line in list_processes(engine, container)])
+    if path:
+        launch.config_path = posixpath.normpath(posixpath.join(config.get("WorkingDir") or "/", path))
+    if path and program == "patroni":
+        launch.config_text, launch.config_obstacle = _read_yaml(engine, container, launch.config_path)
+    return launch
+
+
+def _keep_public(words: list[str] | None) -> list[str] | None:
+    words = words or []
+    return None if has_written_secret(" ".join(words)) else words
+
+
+def _read_yaml(engine: Engine, container: Mapping[str, Any], path: str) -> tuple[str, str]:
+    """Return the text of a file that may be copied, or else the obstacle."""
+    try:
+        config = yaml.safe_load(read_small_file(engine, container["Id"], path, MAX_CONFIG_BYTES) or "")
+    except (yaml.YAMLError, ValueError, RecursionError):
+        config = None
+    if not isinstance(config, dict):
+        return "", "is not a readable YAML file"
+    if _is_generated(engine, container, path):
+        return "", "was written after the container was created"
+    text = yaml.safe_dump(config, sort_keys=False)
+    if has_written_secret(text):
+        return "", "has a password"
+    return text, ""
+
+
+def _is_generated(engine: Engine, container: Mapping[str, Any], path: str) -> bool:
+    """Return whether the container may have written this file. A mount over it would then break its start."""
+    if any(not mount["RW"] and PurePosixPath(path).is_relative_to(mount["Destination"]) for mount in container.get("Mounts") or ()):
+        return False
+    stream, stat = engine.api.get_archive(container["Id"], path)
+    b"".join(stream)  # frees the connection
+    return parse_start_time(stat["mtime"]) > parse_start_time(container["Created"])

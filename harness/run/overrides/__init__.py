@@ -1,0 +1,1 @@
+"""Turns the fixes of a run into a Compose override."""
