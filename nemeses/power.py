@@ -7,14 +7,14 @@ Kinds         unsynced = "lost": only what was synced stays; with journal = "wri
               "torn": the part before a sector or block boundary; "reordered": some sectors or blocks, but not an earlier one; "kept": all;
               "journal": nothing; "metadata": nothing, even if the file was renamed over another. `seed` selects the parts (0: from the
               run's seed). `for`: how long the node stays down. Several nodes are all frozen first, then lose power at the same moment.
-Mechanism     the data is on a file system of the node's own (ext4 on a loop device, commit=300) from the run's start; with
+Mechanism     the data is on a file system of the node's own (ext4 on a loop device) from the run's start; with
               noauto_da_alloc if the schedule has "metadata". All processes are stopped; FS_IOC_SHUTDOWN on each disk; SIGKILL; the disk is
               mounted again, which replays its journal; the parts that survive are written back; the node starts when the fault ends. The
               host's file systems are never touched: the agent checks which run made the device.
 Proof         the ioctl's result; a write after it fails with EIO; the journal had to be replayed; which files lost how many bytes, and
               which file system allows that. Exercised: the node had been running, and stayed down.
 Undone by     heal and the run's end start the node. Lost data stays lost.
-Cannot reach  what Linux wrote back by itself (after some 30 s) or was written with O_DIRECT; caches of a real disk's controller; partly
+Cannot reach  what is older than 40 s (5 s for directory operations) or was written with O_DIRECT; a real disk's caches; partly
               written sectors; directory operations out of order; a write acknowledged during its fsync (a running fsync completes).
 """
 

@@ -176,7 +176,9 @@ class Effects:
             mechanisms["clock:real"] = real_clock_mechanism()
         mechanisms.update(self.limits.open())
         self.ledger.send_heartbeat()
-        return {**mechanisms, **self.disks.mechanisms(request.get("volumes"))}
+        mechanisms.update(self.disks.mechanisms(request.get("volumes")))
+        self.disks.start_write_back(request.get("volumes"))
+        return mechanisms
 
     def _cut(self, request: dict[str, Any]) -> dict[str, Any]:
         assert self.cuts is not None, "a partition was requested, but links cannot be blocked here"

@@ -17,7 +17,7 @@ from splitbrain.harness.clusters.docker.helper import run_once
 from splitbrain.harness.clusters.docker.images import AGENT, helper_tag
 
 ROLE_DISKS = "disks"
-MOUNT_OPTIONS = "commit=300,noinit_itable"  # as nemeses/agent/disks/volumes.py mounts them
+MOUNT_OPTIONS = "noinit_itable"  # as nemeses/agent/disks/volumes.py mounts them
 DISKS_FOLDER = "/disks"
 # Container settings that allow the use of loop devices (major number 7) and /dev/loop-control (10:237).
 LOOP_DEVICE_ACCESS: dict[str, Any] = {

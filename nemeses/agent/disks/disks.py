@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import math
 import time
 from functools import partial
 from typing import Any
@@ -26,8 +27,10 @@ from .ownership import NotPermitted, open_damageable_files
 from .several import Places, get_node, merge_by_node, split_by_disk
 from .shutdown import Finish, remount_disk, require_own_device, shut_down
 from .slow import DiskThrottler
+from .tails import Tail, restore_tails
 from .uncovered import explain_uncovered_data, has_used_disks
 from .unsynced import CachedFile, Choice, restore_part
+from .write_back import WriteBack
 
 SCAN_TIMEOUT_S = 4.0  # time limit for scanning the files of all nodes; a lease lasts 8 s
 NO_VOLUMES_REASON = "the nodes have no dedicated file systems, because no fault that needs them was requested at the start of the run"
@@ -40,6 +43,8 @@ class Disks:
         self._ledger, self._pauses = ledger, pauses
         self._copy_id = ""  # set if the disks are those of a Compose copy, which is older than the run
         self._started = time.time()
+        self._synced_at = -math.inf  # when `flush` last ended, on the monotonic clock
+        self._write_back: WriteBack | None = None
         self._groups = slow.io_groups(ledger)
         self._full: dict[str, dict[str, DiskFiller]] = {}  # fault id -> node -> the file that fills its disk
         self._slow: dict[str, dict[str, DiskThrottler]] = {}  # fault id -> node -> the throttle on its disk
@@ -85,6 +90,11 @@ class Disks:
         mechanisms["disk:slow"] = throttle if usable else {"name": throttle["name"], **failure}
         return mechanisms
 
+    def start_write_back(self, volume_report: dict[str, Any] | None) -> None:
+        """Begin to write old data out to the run's volumes, if it has any. Call this after `mechanisms`."""
+        if volume_report and volume_report.get("devices") and self._write_back is None:
+            self._write_back = WriteBack(self._owner, volume_report["devices"].values())
+
     def inject(self, ask: dict[str, Any]) -> dict[str, Any]:
         """Inject one disk effect and return the evidence. The request is {"token", "nodes", "what": {effect name: parameters}}."""
         ((name, parameters),) = ask["what"].items()
@@ -113,7 +123,10 @@ class Disks:
         """Freeze all nodes, then shut down all disks. The fault backend kills the frozen processes, so they never see an I/O error."""
         frozen = self._pauses.pause(token, places)["nodes"]
         unsynced = parameters.get("unsynced", "lost")
-        for node in self._pauses.wait_for_calls(token):
+        in_call = self._pauses.wait_for_calls(token)
+        # Until ext4's timer can have fired, as in a sweep, zeros at the end of a file result from the program's own syncs. They stay.
+        is_commit_due = time.monotonic() - self._synced_at >= volumes.COMMIT_INTERVAL_S
+        for node in in_call:
             # A call in progress can acknowledge nothing, but it may still change the data of which a part is to survive.
             if unsynced != "lost" and frozen[node]["in_place"]:
                 frozen[node].update(in_place=False, why=f"{node} is still waiting for its disk, so its unsynced data cannot be saved")
@@ -125,12 +138,15 @@ class Disks:
             node = get_node(disk)
             state = {"unsynced": unsynced, volumes.NO_AUTO_FLUSH: each.pop(volumes.NO_AUTO_FLUSH, False)}
             before, saved = each.pop("before", {}), each.pop("saved", {})
+            tails = each.pop("tails", {})
+            if not is_commit_due or node in in_call or not frozen[node]["in_place"]:
+                tails = {}
             if each.get("returned") == 0:
                 # What was saved from a node that still ran may be older than what it has synced since.
                 saved = saved if frozen[node]["in_place"] else {}
                 writes = parameters.get("writes", {}).get(node, ())
                 choice = Choice(f"{parameters.get('seed')} {node}", parameters.get("part", ""), writes, parameters.get("focus", ""))
-                self._finishes[disk] = partial(_finish_power_loss, before, saved, state, choice)
+                self._finishes[disk] = partial(_finish_power_loss, before, saved, tails, state, choice)
             each["pids"] = frozen[node]["pids"]
             if not frozen[node]["in_place"]:
                 each.update(in_place=False, why=frozen[node].get("why", f"{node} was not frozen"))
@@ -165,12 +181,16 @@ class Disks:
         return {"nodes": merge_by_node(results)}
 
     def flush(self, places: Places) -> dict[str, Any]:
-        """Sync the nodes' volumes, so that a later power loss does not lose their current content."""
+        """Sync all nodes' volumes, so that a later power loss does not lose their current content."""
+        began_ns = time.time_ns()
         for place in split_by_disk(places).values():
             self._ledger.send_heartbeat()
             if place.get("device"):
                 with contextlib.suppress(FileNotFoundError), opened_folder(place, "disk") as fd:
                     volumes.flush([f"/proc/self/fd/{fd}"])
+        self._synced_at = time.monotonic()
+        if self._write_back is not None:
+            self._write_back.note_sync(began_ns)
         return {}
 
     def drop(self, token: str, places: Places, path: str) -> dict[str, Any]:
@@ -380,11 +400,17 @@ class Disks:
 
 
 def _finish_power_loss(
-    before: dict[str, FileSnapshot], saved: dict[str, CachedFile], state: dict[str, Any], choice: Choice, folder: int
+    before: dict[str, FileSnapshot],
+    saved: dict[str, CachedFile],
+    tails: dict[str, Tail],
+    state: dict[str, Any],
+    choice: Choice,
+    folder: int,
 ) -> dict[str, Any]:
     """Write back the unsynced data that survives, and return {"state", "lost"}. The state's "loss" counts the files that differ."""
     if state["unsynced"] != "lost":
         state = {**state, **restore_part(folder, saved, state["unsynced"], choice)}
+    restore_tails(folder, tails)
     after = snapshot_files(folder)
     lost, changed = compare_snapshots(before, after), sum(before.get(path) != after.get(path) for path in {*before, *after})
     loss = f"{lost['files_lost']} missing, {len(after.keys() - before.keys())} back, {changed} changed"

@@ -32,14 +32,14 @@ def drop_dirty_pages(folder: int, path: str, device: str) -> int:
         for start, chunk in list_dirty_chunks(fd):
             for at in range(0, len(chunk), BLOCK):
                 buffer[:], cached = bytes(BLOCK), chunk[at : at + BLOCK]
-                if (place := _locate_block(fd, start + at)) is not None:
+                if (place := locate_block(fd, start + at)) is not None:
                     os.preadv(disk, [buffer], place)
                 if buffer[: len(cached)] != cached:
                     old[start + at] = buffer[: len(cached)]
         return sum(os.pwrite(fd, content, offset) for offset, content in old.items())
 
 
-def _locate_block(fd: int, offset: int) -> int | None:
+def locate_block(fd: int, offset: int) -> int | None:
     """Return where on the device a block of a file has its data, or None if it has none there."""
     answer = ctypes.create_string_buffer(REQUEST.pack(offset, BLOCK, 0, 0, 1), REQUEST.size + EXTENT.size)
     fcntl.ioctl(fd, FIEMAP, answer)

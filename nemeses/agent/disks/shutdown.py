@@ -21,6 +21,7 @@ from typing import Any
 
 from . import loops, volumes
 from .files import opened_folder, snapshot_files
+from .tails import save_tails
 from .unsynced import postponing_close, save_unsynced, write_out_files
 
 SHUTDOWN = 0x8004587D  # FS_IOC_SHUTDOWN
@@ -43,7 +44,7 @@ def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: b
 
     `journal` is "lost" to discard the journal or "written" to flush it first. If `seen` is true, "before" is a snapshot of the files, for
     finding out what was lost. If a part of the `unsynced` data is to survive, "saved" is all of it. "at_ns" is the time of the shutdown on
-    this machine's monotonic clock.
+    this machine's monotonic clock. "tails" are those of a plain power loss (`tails.py`).
     """
     results: dict[str, dict[str, Any]] = {}
     open_fds: dict[str, int] = {}
@@ -59,6 +60,8 @@ def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: b
                     write_out_files(open_fds[node])
                 elif unsynced != "lost":
                     results[node]["saved"] = save_unsynced(open_fds[node], close)
+                elif seen and journal == "lost":
+                    results[node]["tails"] = save_tails(open_fds[node], close)
                 results[node][volumes.NO_AUTO_FLUSH] = volumes.has_option(device, volumes.NO_AUTO_FLUSH)
                 results[node]["open_files"] = _count_open_files(place["pids"], open_fds[node])
             except OSError as error:

@@ -64,7 +64,7 @@ def postponing_close() -> Iterator[Callable[[int], None]]:
     kept: list[int] = []
 
     def close(fd: int) -> None:
-        if len(kept) < MAX_KEPT_OPEN and _may_be_dirty(fd, 0, os.fstat(fd).st_size):
+        if len(kept) < MAX_KEPT_OPEN and may_be_dirty(fd, 0, os.fstat(fd).st_size):
             kept.append(fd)
         else:
             os.close(fd)
@@ -83,10 +83,10 @@ def save_unsynced(folder: int, close: Callable[[int], None] = os.close) -> dict[
         fd = open_file(folder, path, os.O_RDONLY)
         try:
             status = os.fstat(fd)
-            if status.st_ino in seen or not _may_be_dirty(fd, 0, status.st_size):
+            if status.st_ino in seen or not may_be_dirty(fd, 0, status.st_size):
                 continue
             seen.add(status.st_ino)  # a hard link is the same file
-            offsets = [offset for offset in range(0, status.st_size, CHUNK) if _may_be_dirty(fd, offset, CHUNK)]
+            offsets = [offset for offset in range(0, status.st_size, CHUNK) if may_be_dirty(fd, offset, CHUNK)]
             if min(status.st_size, len(offsets) * CHUNK) <= budget:
                 saved[path] = CachedFile(status.st_size, {offset: os.pread(fd, CHUNK, offset) for offset in offsets})
                 budget -= sum(map(len, saved[path].chunks.values()))
@@ -98,19 +98,24 @@ def save_unsynced(folder: int, close: Callable[[int], None] = os.close) -> dict[
 def list_dirty_chunks(fd: int) -> Iterator[tuple[int, bytes]]:
     """Yield the offset and content of the chunks of a file that may have unsynced data."""
     for offset in range(0, os.fstat(fd).st_size, CHUNK):
-        if _may_be_dirty(fd, offset, CHUNK):
+        if may_be_dirty(fd, offset, CHUNK):
             yield offset, os.pread(fd, CHUNK, offset)
 
 
 def write_out_files(folder: int) -> None:
     """Write the dirty pages of all files below a folder to the disk, as Linux may at any time. Unlike fsync, this commits no journal."""
     for path in list_files(folder):
-        with open(open_file(folder, path, os.O_RDONLY), "rb", buffering=0) as file:
-            if _libc.sync_file_range(file.fileno(), ctypes.c_int64(0), ctypes.c_int64(0), WRITE_AND_WAIT) != 0:
-                raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        write_out_file(folder, path)
 
 
-def _may_be_dirty(fd: int, offset: int, length: int) -> bool:
+def write_out_file(folder: int, path: str) -> None:
+    """Write the dirty pages of one file to the disk."""
+    with open(open_file(folder, path, os.O_RDONLY), "rb", buffering=0) as file:
+        if _libc.sync_file_range(file.fileno(), ctypes.c_int64(0), ctypes.c_int64(0), WRITE_AND_WAIT) != 0:
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
+def may_be_dirty(fd: int, offset: int, length: int) -> bool:
     """Return False if the range has no page that is dirty or being written. Without cachestat(2), every range may have one."""
     counts = ctypes.create_string_buffer(40)
     if _libc.syscall(SYS_CACHESTAT, fd, struct.pack("2Q", offset, length), counts, 0) != 0:
@@ -138,7 +143,7 @@ def restore_part(folder: int, saved: dict[str, CachedFile], state: str, choice: 
         # The path is not part of the seed, since it may contain the run's id.
         chosen = [unit for unit in own if unit in named] if choice.part else choose_survivors(own, state, Random(f"{choice.seed} {number}"))
         survivors.update(kept := _close_last_sector(chosen, own, sizes[path]))
-        _write_back(folder, path, kept)
+        write_units(folder, path, kept)
         files += [{"path": path, **_describe(own, kept, sizes[path])}] if own else []
     files.sort(key=lambda file: not 0 < file["kept_bytes"] < file["unsynced_bytes"])
     is_partial = any(file["kept_bytes"] < file["unsynced_bytes"] for file in files) and (
@@ -150,7 +155,8 @@ def restore_part(folder: int, saved: dict[str, CachedFile], state: str, choice: 
     return {**report, "parts": {name: each.is_optional for name, each in states.items()}, "writes": shares[-MAX_LISTED_WRITES:]}
 
 
-def _write_back(folder: int, path: str, kept: list[Unit]) -> None:
+def write_units(folder: int, path: str, kept: list[Unit]) -> None:
+    """Write these units into a file and sync it, keeping its times."""
     if not kept:
         return
     fd = open_file(folder, path, os.O_RDWR)

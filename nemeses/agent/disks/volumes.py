@@ -1,8 +1,8 @@
 """Creates and removes volumes: a separate file system for each node, on a loop device, for power loss and for full or failed disks.
 
 A file system that is shut down, filled or slowed must have no other user, and the node's data must be on it from the start. This needs
-mkfs.ext4 and loop devices. The image file is deleted once its device is attached, so it disappears with the device. The `commit` interval
-is long, so that the journal does not persist writes that nobody synced.
+mkfs.ext4 and loop devices. The image file is deleted once its device is attached, so it disappears with the device. The journal is
+committed as often as by default, so that a power loss drops nothing older than on a user's machine (see also `write_back.py`).
 """
 
 from __future__ import annotations
@@ -23,7 +23,8 @@ from ..processes.procfs import all_pids, read_command
 from . import loops
 
 FS = "ext4"
-OPTIONS = "commit=300,noinit_itable"
+OPTIONS = "noinit_itable"
+COMMIT_INTERVAL_S = 5.0  # ext4's default
 NO_AUTO_FLUSH = "noauto_da_alloc"  # without this option, ext4 writes a file's data before it replaces another by a rename
 SIZE = 1 << 30  # the image is sparse, so only written blocks take up space
 DATA = "data"  # the node's folder on its volume, beside lost+found
