@@ -5,7 +5,7 @@ Kinds         where = node: in the node, as its usual user; beside: on this mach
               description of the state that the command leaves behind.
 Mechanism     /bin/sh -c, once for each selected node, with the nodes' names and addresses in its environment. If a command beside
               attached containers replaces, adds or removes some, the run follows that.
-Proof         its exit code is 0; the evidence has the code and the end of its output, without the secrets of the target's options.
+Proof         its exit code is 0; the evidence has the code and the end of its output, without secrets.
 Undone by     nothing. A command that is still running at its time limit, or when the run or the harness ends, is killed with its children.
 Cannot reach  containers without /bin/sh: run it beside them.
 """
@@ -24,20 +24,20 @@ from typing import Any, ClassVar
 from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
 from splitbrain.harness.clusters.commands import run_cancellable, run_local_command
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.masking import mask_output
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.cluster import Cluster, Completed
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.node_changes import choose_basis
-from splitbrain.harness.core.protocols.target import Node, list_secrets
+from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util.command_output import find_last_message
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 from splitbrain.nemeses.shared.node_by_node import PROMISED
 
 MAX_OUTPUT_CHARS = 4000  # the evidence keeps the last this many characters of stdout and of stderr
 MAX_LINE_CHARS = 200
-REDACTED = "***"
 # How runc and crun report that they cannot start the shell.
 NO_SHELL = re.compile(r"""(exec:|executable file) \\?["`'](/bin/)?sh\\?["`'].*(no such file|not found)""", re.IGNORECASE)
 
@@ -76,7 +76,6 @@ class Command(Fault):
         """Run the command for all selected nodes at once, and wait for it to finish."""
         if view.cluster is None:
             return Outcome("skipped", "there is no cluster to run a command in")
-        secrets = list_secrets(view.running.target) if view.running is not None else []
         beside = params["where"] == "beside"
         running = asyncio.ensure_future(_run_all(view, targets, params, beside))
         # Register the cancellation as this fault's undo, so that the final heal kills a command that is still running.
@@ -91,7 +90,7 @@ class Command(Fault):
             return Outcome("unknown", f"it was killed at the end of the run, after {time.monotonic() - start:.1f} s")
         finally:
             await plane.undo(token)
-        nodes = {node: _node_evidence(completed, secrets) for node, completed in zip(targets, completions, strict=True)}
+        nodes = {node: _node_evidence(completed) for node, completed in zip(targets, completions, strict=True)}
         evidence: Evidence = {
             "mechanism": "a shell on this machine" if beside else "a shell in the node",
             "in_place": all(completed.code == 0 for completed in completions),
@@ -165,10 +164,8 @@ def command_environment(view: View, cluster: Cluster, name: str, beside: bool) -
     }
 
 
-def _node_evidence(completed: Completed, secrets: Sequence[str]) -> NodeEvidence:
-    out, err = completed.stdout, completed.stderr
-    for secret in secrets:
-        out, err = out.replace(secret, REDACTED), err.replace(secret, REDACTED)
+def _node_evidence(completed: Completed) -> NodeEvidence:
+    out, err = mask_output(completed.stdout), mask_output(completed.stderr)
     return {"code": completed.code, "out": out[-MAX_OUTPUT_CHARS:], "err": err[-MAX_OUTPUT_CHARS:], "in_place": completed.code == 0}
 
 

@@ -52,9 +52,8 @@ def _forget_secrets():
 
     earlier = get_registered_secrets()  # those of fixtures with a wider scope
     yield
-    if get_registered_secrets() != earlier:
-        clear_secrets()
-        register_secrets(earlier)
+    clear_secrets()
+    register_secrets(earlier)
 
 
 @pytest.fixture(scope="session")

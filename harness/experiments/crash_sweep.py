@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from splitbrain.harness.check.crash_sweep import check_sweep
 from splitbrain.harness.check.inside import FAILED_ASSERTION
 from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_USAGE, SetupError
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.masking import mask_json
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.undecided import Undecided, describe_undecided, select_commonest
 from splitbrain.harness.core.util.formatting import format_count
@@ -138,7 +138,7 @@ class SweepRun(HistoryRun):
             reasons=reasons,
         )
         with report_write_errors(folder.parent, "the result of the sweep is lost"):
-            replace_file(folder.parent / SWEEP_FILE, mask(msgspec.json.format(msgspec.json.encode(result)).decode()) + "\n")
+            replace_file(folder.parent / SWEEP_FILE, mask_json(msgspec.json.format(msgspec.json.encode(result)).decode()) + "\n")
         if code in (EXIT_USAGE, EXIT_INTERNAL) and not log.coverage.cases_tried and not findings:
             return None, code  # the run has printed its error
         report = make_report(check_sweep(folder.parent))

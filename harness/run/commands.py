@@ -11,8 +11,7 @@ from typing import Any
 
 from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.masking import MASK_IN_COMMAND, mask
-from splitbrain.harness.core.protocols.target import list_secrets
+from splitbrain.harness.core.masking import MASK_IN_COMMAND, mask, mask_command
 from splitbrain.harness.run.setup import Setup
 
 
@@ -23,7 +22,7 @@ def announce_commands(setup: Setup, allowed: bool) -> None:
         commands += [command for command in driver.commands if command not in commands]
     if not commands:
         return
-    listing = "\n".join(line for command in commands for line in _describe_command(command, list_secrets(setup.target)))
+    listing = "\n".join(line for command in commands for line in _describe_command(command))
     print(f"the schedule runs commands, and nothing undoes them:\n{listing}", file=sys.stderr, flush=True)
     if any(MASK_IN_COMMAND in command["run"] for command in commands):
         message = f"a command of {setup.plan.schedule} was stored without its password"
@@ -33,13 +32,13 @@ def announce_commands(setup: Setup, allowed: bool) -> None:
         raise UsageError(message, "nothing was started", "read them; if you trust them, add --allow-commands")
 
 
-def _describe_command(command: Mapping[str, Any], secrets: list[str]) -> Iterator[str]:
+def _describe_command(command: Mapping[str, Any]) -> Iterator[str]:
     """Yield lines that describe a command, where it runs, and what it leaves behind."""
     name_suffix = f" ({command['name']})" if command["name"] else ""
     where = "in" if command["where"] == "node" else "on this machine, for"
     yield f"  line {command['line']}{name_suffix}, {where} {escape_file_name(command['target'])}: {_to_one_line(command['run'])}"
     yield f"    leaves: {_to_one_line(command['leaves']) or 'not specified (leaves = ...)'}"
-    if any(secret in command["run"] for secret in secrets):
+    if mask_command(command["run"]) != command["run"]:
         yield "    it contains a password, so a replay needs this file; read the password from a file or the environment instead"
 
 

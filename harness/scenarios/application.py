@@ -13,12 +13,12 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.clusters.attached.facts import find_secrets
+from splitbrain.harness.clusters.attached.facts import describe_settings
 from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone, AgentLink
 from splitbrain.harness.core.errors import LostError, SetupError
-from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.cluster import ExcludedContainer
 from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.secret_search import register_settings
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.scenarios.rules import suggest
 from splitbrain.harness.scenarios.templates import Lookup, QueryTemplate, StepError
@@ -41,8 +41,7 @@ class Application(ABC):
         self.containers = containers
         self._services = services
         self.left_out = left_out
-        for container in [each for main in containers.values() for each in (main, *main.sidecars)]:
-            register_secrets(find_secrets([f"{name}={value}" for name, value in container.env.items()]))
+        register_settings(describe_settings(each) for main in containers.values() for each in (main, *main.sidecars))
         self._turns: dict[str, Iterator[int]] = defaultdict(itertools.count)
         self._states: dict[str, dict[str, Any]] = {}  # what the relay last reported for each running container
         self.limits = [f"{each.name} is not part of the test: {each.why}" for each in left_out]  # see `add_limit`

@@ -21,6 +21,7 @@ from splitbrain.harness.clusters.backends.agent_link import AgentLink
 from splitbrain.harness.clusters.docker import record
 from splitbrain.harness.clusters.docker.address_restore import AddressRestorer, describe_address_change
 from splitbrain.harness.clusters.docker.attach import select_containers
+from splitbrain.harness.clusters.docker.container_settings import register_container_secrets
 from splitbrain.harness.clusters.docker.endpoints import Endpoints
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.facts import inspect_containers, read_listening_ports
@@ -53,6 +54,7 @@ class ContainerApplication(Application):
         self._run_id = run_id
         self._inspector = Inspector(engine)
         nodes, left_out = select_containers(engine, attach)
+        register_container_secrets(engine, [node.label for node in nodes])
         facts = inspect_containers(engine, nodes, with_data=attach.copy is None)  # a copy has nothing to protect
         services = {node.label: node.label if node.role == "node" else node.role for node in nodes}
         super().__init__({node.label: add_data_risk(facts[node.name]) for node in nodes}, services, left_out)

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from splitbrain.harness.core.masking import MASK_IN_COMMAND, mask, mask_bytes
+from splitbrain.harness.core.masking import mask_command, mask_json, mask_output
 
 BLOCK_BYTES = 1 << 20
 MASKED_WHEN_WRITTEN = {"plan.toml", "checks.json", "history.jsonl", "events.jsonl", "schedule.toml", "messages.jsonl"}
@@ -53,9 +53,11 @@ def list_regular_files(folder: Path) -> list[Path]:
 
 def iter_masked_blocks(path: Path) -> Iterator[bytes]:
     """Yield a file's content with secrets masked, in blocks of whole lines."""
+    mask = mask_json if path.suffix in (".json", ".jsonl") else mask_output
     with path.open("rb") as file:
         while block := file.read(BLOCK_BYTES):
-            yield mask_bytes(block + file.readline())
+            text = (block + file.readline()).decode(errors="surrogateescape")
+            yield mask(text).encode(errors="surrogateescape")
 
 
 def mask_files(folder: Path) -> None:
@@ -88,8 +90,8 @@ def write_schedule(path: Path, text: str) -> None:
 
         schedule = tomllib.loads(text)
         commands = [line for line in schedule.get("line", []) if isinstance(line.get("run"), str)]
-        if exposed := [line for line in commands if mask(line["run"]) != line["run"]]:
+        if exposed := [line for line in commands if mask_command(line["run"]) != line["run"]]:
             for line in exposed:
-                line["run"] = mask(line["run"], MASK_IN_COMMAND)
+                line["run"] = mask_command(line["run"])
             text = tomli_w.dumps(schedule)
     replace_file(path, text)

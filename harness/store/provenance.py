@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.masking import MASK_IN_COMMAND, mask, mask_option
+from splitbrain.harness.core.masking import mask_command, mask_option
 from splitbrain.harness.core.registry import split_file
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import ID_LINE, Plan, format_plan, list_code_names, map_copy_paths, map_file_names, read_plan
@@ -53,7 +53,7 @@ def mask_set_up(plan: Plan) -> str:
     """Return the set-up command as it is stored. Only a copy that has started shows which words are its passwords."""
     if plan.copy is not None:
         return plan.copy.masked_set_up
-    return plan.admission.masked_set_up or mask(plan.set_up, MASK_IN_COMMAND)
+    return plan.admission.masked_set_up or mask_command(plan.set_up)
 
 
 def make_relative(name: str) -> str:

@@ -1,4 +1,4 @@
-"""Completes the facts about a container from the files that it names, and finds the secrets among them."""
+"""Completes the facts about a container from the files that it names."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 import msgspec
 
 from splitbrain.harness.core.protocols.containers import Container, find_option_value
+from splitbrain.harness.core.secret_search import Settings
 
 FILE_SUFFIX, MAX_SECRET_BYTES = "_FILE", 1000  # a larger file is not a user name or password
 
@@ -68,15 +69,7 @@ def _read_config_files(read: ReadFile, processes: Sequence[tuple[str, ...]], wor
     return {path: text for path in sorted(paths) if (text := read(path, MAX_CONFIG_BYTES))}
 
 
-SECRET_NAME, MIN_SECRET_LENGTH = re.compile(r"PASS|SECRET|TOKEN", re.IGNORECASE), 4
-
-
-def find_secrets(env: Sequence[str], also: Sequence[str] = ()) -> list[str]:
-    """Return the passwords among a container's environment variables, plus `also`, longest first, for masking in logs.
-
-    A value that a non-secret variable has too, such as a user name, does not count as a secret.
-    """
-    variables = dict(text.partition("=")[::2] for text in env)
-    candidates = {*also, *(value for name, value in variables.items() if SECRET_NAME.search(name))}
-    public_values = {value for name, value in variables.items() if not SECRET_NAME.search(name)}
-    return sorted((value for value in candidates - public_values if len(value) >= MIN_SECRET_LENGTH), key=len, reverse=True)
+def describe_settings(container: Container, declared: Sequence[str] = ()) -> Settings:
+    """Describe a container for the search for secrets. The `declared` values are known to be secret."""
+    names = [container.name, container.service, *container.host_names]
+    return Settings(names, container.env, [container.command, *container.processes], container.files, declared)

@@ -26,6 +26,7 @@ from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker import volumes as docker_volumes
 from splitbrain.harness.clusters.docker.application import locate_application
 from splitbrain.harness.clusters.docker.attach import attach_to
+from splitbrain.harness.clusters.docker.container_settings import register_container_secrets
 from splitbrain.harness.clusters.docker.copies.disks_nodes import CopyDisks
 from splitbrain.harness.clusters.docker.copies.tracing import TracedCopy
 from splitbrain.harness.clusters.docker.created import CreatedContainers, remove_run
@@ -61,7 +62,7 @@ from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import UNTRACED
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, POINT_EFFECT
-from splitbrain.harness.core.protocols.target import Node, Service, Target, list_secrets
+from splitbrain.harness.core.protocols.target import Node, Service, Target
 from splitbrain.harness.core.util.deadlines import finish_all, scale_limit
 
 T = TypeVar("T")
@@ -109,6 +110,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             self._copy_disks = CopyDisks(engine, copy) if copy.disks["works"] else None
         if self.spec.attach:
             selected_nodes, self.left_out, self._shared_namespaces = await self._in_thread(attach_to, engine, self.spec)
+            await self._in_thread(register_container_secrets, engine, [node.label for node in selected_nodes])
             self.together = self._shared_namespaces.groups
             self.nodes, self.apart = await self._in_thread(detect_members, engine, self.spec.target, selected_nodes)
             self.options = self.spec.target.opt
@@ -125,9 +127,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
                 self._created.devices = dict(self.volumes.get("devices", {}))
             await traced.open_tracer(self.plane.points, self.spec, self._created)
         callbacks = (self._on_exit, self._on_start, self._on_stop, self._other_runs.on_signal, self._endpoints.follow)
-        self._nodes = NodeContainers(
-            engine, self.nodes, self._created, self._service, self.spec.logs, *callbacks, secrets=list_secrets(self.spec.target)
-        )
+        self._nodes = NodeContainers(engine, self.nodes, self._created, self._service, self.spec.logs, *callbacks)
         if self.spec.attach:
             self._start_following()
         if self.is_copy and POINT_EFFECT in self.spec.needs:

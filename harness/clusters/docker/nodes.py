@@ -48,14 +48,13 @@ class NodeContainers:
         on_stop: Callable[[str], None] = lambda node: None,  # called in the events thread: after a `docker stop` from outside
         on_signal: Callable[[str], None] = lambda node: None,  # called in the events thread: before a signal from outside
         on_snapshot: Callable[[str, ContainerSnapshot], None] = lambda node, snapshot: None,  # called after each inspection
-        secrets: Sequence[str] = (),  # kept out of the services' logs
     ) -> None:
         self._engine, self._created, self._service, self._on_exit, self._on_start = engine, made, service, on_exit, on_start
         self._on_stop, self._on_snapshot = on_stop, on_snapshot
         self._inspecting = {node.name: threading.Lock() for node in nodes}  # an older answer must not replace a newer one
         self._inspector = Inspector(engine)
         self._by_name = {node.name: node for node in nodes}
-        self._log_folder, self._secrets = logs, secrets
+        self._log_folder = logs
         self._logs = {node.name: self._open_log(node) for node in nodes}
         names = {self.container(node): node.name for node in nodes}
         self._exits = EventWatcher(engine, names, self._handle_start, self._handle_exit, self._handle_stop, on_signal)
@@ -86,7 +85,7 @@ class NodeContainers:
             self.snapshots[node.name] = self.snapshots[node.name]._replace(came_from=addresses)
 
     def _open_log(self, node: Node) -> ServiceLog:
-        return ServiceLog(self._engine, self._log_folder / node.name / "service.log", self._secrets)
+        return ServiceLog(self._engine, self._log_folder / node.name / "service.log")
 
     def watch(self) -> None:
         """Start watching for starts and exits."""

@@ -20,6 +20,7 @@ from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.clusters.commands import run_cancellable
 from splitbrain.harness.clusters.detection import adopt_instance_options, detect_instances, select_instance_nodes
 from splitbrain.harness.clusters.docker.attach import find_nodes, select_containers
+from splitbrain.harness.clusters.docker.container_settings import register_container_secrets
 from splitbrain.harness.clusters.docker.context import SOCKET
 from splitbrain.harness.clusters.docker.endpoints import Endpoints
 from splitbrain.harness.clusters.docker.engine import Engine
@@ -41,6 +42,7 @@ class Project:
     def __init__(self, engine: Engine, endpoints: Endpoints, nodes: Sequence[Node], left_out: Sequence[ExcludedContainer]) -> None:
         self.nodes, self.left_out, self._engine = nodes, left_out, engine
         self._endpoints = endpoints
+        register_container_secrets(engine, [node.label for node in nodes])
         self.seen: Mapping[str, Container] = inspect_containers(engine, nodes, with_data=True)
 
     async def site(self, instances: Mapping[str, Instance], ports: Mapping[str, int], options: Mapping[str, Any]) -> ClientSite:

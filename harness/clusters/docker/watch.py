@@ -11,7 +11,7 @@ import socket
 import threading
 import time
 from collections import Counter, deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -19,10 +19,12 @@ import requests
 import urllib3
 from docker.errors import DockerException
 
-from splitbrain.harness.clusters.attached.facts import find_secrets
+from splitbrain.harness.clusters.docker.container_settings import describe_container
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.helper import FrameParser, attach_stdio
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.masking import mask_output
+from splitbrain.harness.core.secret_search import register_settings
+from splitbrain.harness.core.util.colours import strip_colours
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 
 RETRY_S = 0.5
@@ -158,12 +160,11 @@ class EventWatcher:
 class ServiceLog:
     """Writes one node's output to logs/<node>/service.log, with secrets masked."""
 
-    def __init__(self, engine: Engine, path: Path, also_secret: Sequence[str] = ()) -> None:
-        self._engine, self._path, self._also_secret = engine, path, also_secret
+    def __init__(self, engine: Engine, path: Path) -> None:
+        self._engine, self._path = engine, path
         self._lock = threading.Lock()
         self._socket: socket.socket | None = None
         self._thread: threading.Thread | None = None
-        self._secrets: Sequence[str] = ()
         self._container = ""  # the id of the one that was followed last
         self.last: deque[str] = deque(maxlen=5)
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -182,7 +183,7 @@ class ServiceLog:
             elif self._thread is not None and self._thread.is_alive():
                 return
             inspection = self._engine.api.inspect_container(container)
-            self._secrets = find_secrets(inspection["Config"].get("Env") or (), self._also_secret)
+            register_settings([describe_container(inspection)])
             self._socket = attach_stdio(self._engine, container, stdin=False)
             if is_new:  # after attaching, since a repeated line is better than a missing one
                 self._copy_earlier_output(container)
@@ -220,9 +221,7 @@ class ServiceLog:
     def _write(self, file: Any, stamp: str, lines: list[bytes]) -> None:
         for line in lines:
             text = line.rstrip(b"\r").decode(errors="replace")
-            for secret in self._secrets:
-                text = text.replace(secret, "…")
-            text = mask(text)
+            text = mask_output(text)
             self.last.append(text)
             file.write(f"{stamp}{text}\n".encode())
 
@@ -236,9 +235,8 @@ def read_last_line(engine: Engine, inspection: Mapping[str, Any]) -> str:
         text: str = engine.api.logs(inspection["Id"], tail=5).decode(errors="replace")
     except DOCKER_ERRORS:
         return ""
-    for secret in find_secrets(inspection["Config"].get("Env") or ()):
-        text = text.replace(secret, "…")
-    return mask(text).strip().rpartition("\n")[2][:300]
+    register_settings([describe_container(inspection)])
+    return strip_colours(mask_output(text)).strip().rpartition("\n")[2][:300]
 
 
 def _timestamp() -> str:

@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.clusters.attached import run_data
-from splitbrain.harness.clusters.attached.facts import MIN_SECRET_LENGTH, find_secrets
+from splitbrain.harness.clusters.attached.facts import describe_settings
 from splitbrain.harness.clusters.attached.restart_risks import ENDING_EFFECTS
 from splitbrain.harness.clusters.attached.sockets import trace_backends
 from splitbrain.harness.clusters.commands import MAX_OUTPUT_BYTES, TIMEOUT_EXIT_CODE, wrap_kill_on_eof
@@ -44,6 +44,7 @@ from splitbrain.harness.core.protocols.cluster import (
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism
 from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.secret_search import register_settings
 
 
 class KubernetesCluster(ClusterDefaults):
@@ -114,8 +115,7 @@ class KubernetesCluster(ClusterDefaults):
         self._host = PodHost(self._kubectl, spec, self.nodes, containers, choose_agent_namespace(attach), choose_agent_image(attach))
         for node, each in self._inspected.items():
             declared = list_secret_values(get_container_spec(selection.pods[node], each.container), each.facts.env)
-            self._host.secrets += find_secrets([f"{name}={value}" for name, value in each.facts.env.items()])
-            self._host.secrets += [value for value in declared if len(value) >= MIN_SECRET_LENGTH]
+            register_settings([describe_settings(each.facts, declared), *map(describe_settings, each.facts.sidecars)])
         await self._host.up({node.name: [] if node.name in self.apart else node.own_ports(spec.target.ports) for node in self.nodes})
         spec.emit("endpoints", self._host.describe_routes())
         self._started = True

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
 
 from splitbrain.harness.core.masking import mask_distinctive
+from splitbrain.harness.core.util.colours import strip_colours
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report.merged_log.entries import MAX_TEXT_CHARS, NO_TIME, NS_PER_MS, Entry, make_own_entry
 from splitbrain.harness.store.logs import DAY_NS, STAMP_LENGTH
@@ -19,7 +20,6 @@ MAX_LINE_BYTES = 1 << 16  # far more than is shown, so that a secret at the cut 
 MAX_STEP_BACK_NS = DAY_NS // 24  # in a run of several days, a time of day that is earlier by more is on the next day
 MIN_NOTED_STEP_NS = 100 * NS_PER_MS
 _STAMP = re.compile(rb"([01]\d|2[0-3]):([0-5]\d):([0-5]\d)\.(\d{3}) ")
-_COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 
 
 class RunClock(NamedTuple):
@@ -87,7 +87,7 @@ def _clean_text(line: bytes, is_cut: bool) -> str:
     """Return a line as printable text of limited length, without colours and secrets."""
     text = line.rstrip().decode(errors="backslashreplace")
     if not text.isprintable():
-        text = mask_distinctive(_COLOUR.sub("", text)).replace("\t", "    ")  # a secret may contain a tab
+        text = mask_distinctive(strip_colours(text)).replace("\t", "    ")  # a secret may contain a tab
     if is_cut or len(text) > MAX_TEXT_CHARS:
         text = f"{mask_distinctive(text)[:MAX_TEXT_CHARS]}… (cut: service.log has the whole line)"
     return escape_line(text)

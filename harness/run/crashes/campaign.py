@@ -19,7 +19,7 @@ import msgspec
 from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.masking import mask_json
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.protocols.maintenance import list_swept_actions
 from splitbrain.harness.core.protocols.points import Call
@@ -120,7 +120,7 @@ class Campaign:
         log.coverage = self._sweep.measure_coverage(log.cut_short or stopped)
         log.covered.states = len(self._states)
         log.covered.lossy = sum(bool(state.loss) for state in self._states)
-        replace_file(self._runner.folder / LOG_FILE, mask(msgspec.json.encode(log).decode()))
+        replace_file(self._runner.folder / LOG_FILE, mask_json(msgspec.json.encode(log).decode()))
 
     async def _choose_faults(self) -> None:
         """Leave out the faults that this cluster cannot inject. The kills can still find a bug, but cannot show that there is none."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.masking import mask_json
 from splitbrain.harness.core.op import FAIL, INVOKE, NEMESIS, OK
 from splitbrain.harness.core.protocols.conditions import EVENT as CONDITIONS
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions
@@ -30,7 +30,7 @@ async def run_single_crash(runner: CrashRunner) -> None:
         if crash.fault and outcome.has_passed:  # damage may show only at a later restart, where a sweep has its next crash
             await session.load(FEW_OPS)
             await runner.check_again(outcome)
-        replace_file(runner.folder / SCENE_FILE, mask(msgspec.json.encode(runner.scene).decode()))
+        replace_file(runner.folder / SCENE_FILE, mask_json(msgspec.json.encode(runner.scene).decode()))
         if outcome.results is not None and outcome.results.valid is True:
             runner.archive.unlink(missing_ok=True)
         if outcome.missed:

@@ -31,7 +31,7 @@ from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
 from splitbrain.harness.clusters.docker.copies.marker import mark_copy
 from splitbrain.harness.clusters.docker.copies.networks import check_host_is_outside, check_subnets_are_free
 from splitbrain.harness.clusters.docker.copies.original import survey_original
-from splitbrain.harness.clusters.docker.copies.passwords import mask_passwords
+from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
 from splitbrain.harness.clusters.docker.copies.starting import start_services
@@ -42,7 +42,7 @@ from splitbrain.harness.clusters.docker.engine import RUN, Engine
 from splitbrain.harness.clusters.docker.helper import remove_container
 from splitbrain.harness.clusters.docker.images import ensure_images
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
-from splitbrain.harness.core.masking import MASK_IN_COMMAND, mask
+from splitbrain.harness.core.masking import mask_command
 from splitbrain.harness.core.protocols.cluster import Completed, Say
 from splitbrain.harness.core.protocols.copies import Copy, CopyDiscarded, CopySource, DiskRequest
 from splitbrain.harness.core.util.interrupts import defer_first_interrupt, interrupt_on_sigterm
@@ -91,8 +91,8 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         say(f"starting a copy of {' + '.join(Path(file).name for file in source.files)} as the project {copy.project}")
         for note in copy.notes:
             say(f"note: {note}")
-        with engine.translate_errors("starting the copy"), mask_passwords(blueprint.model, source.set_up):
-            masked_set_up = mask(source.set_up, MASK_IN_COMMAND)
+        with engine.translate_errors("starting the copy"):
+            masked_set_up = mask_command(source.set_up)
             notes = _start_copy(engine, compose, copy, source.set_up, settings.ready_timeout_s, say)
         for note in notes:
             say(f"note: {note}")
@@ -109,6 +109,7 @@ def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, s
             return survey_engine_host(engine, copy_id, paths, source.folder)
 
     model = resolve_model(compose, source)
+    register_file_secrets(model, source.set_up)
     with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for the original"):
         found = survey_original(engine, model, source)
     blueprint = isolate_model(model, source, copy_id, survey, found)

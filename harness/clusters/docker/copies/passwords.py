@@ -1,46 +1,58 @@
-"""Keeps the passwords of a Compose file out of what is quoted while its copy starts."""
+"""Describes a Compose file for the search for secrets, before it has any containers."""
 
 from __future__ import annotations
 
 import contextlib
-import re
-from collections.abc import Iterator
+import posixpath
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.clusters.attached.facts import MIN_SECRET_LENGTH, find_secrets
 from splitbrain.harness.clusters.docker.copies.blueprint import Model, unescape_dollars
-from splitbrain.harness.core.masking import clear_secrets, get_registered_secrets, register_secrets
-
-PUBLIC_WORDS = ("true", "false", "root", "admin", "postgres", "mysql", "password")  # as in ALLOW_EMPTY_PASSWORD=true
-# As in --requirepass X, --password=X, MYSQL_PWD=X, IDENTIFIED BY 'X' and pwd: "X". What begins with $ is a variable.
-IN_COMMAND = re.compile(
-    r"""(?:--(?:requirepass|masterauth|pass|password) +|(?:password|_pwd|cli_auth)=|(?:identified by|password|pwd:) *(?=\\?["']))"""
-    r"""\\?["']?([^\s"'\\$;`-][^\s"'\\;]*)""",
-    re.IGNORECASE,
-)
+from splitbrain.harness.core.secret_search import MAX_FILE_BYTES, SECRETS_FOLDER, Settings, register_settings
 
 
-@contextlib.contextmanager
-def mask_passwords(model: Model, set_up: str) -> Iterator[None]:
-    """Mask the passwords during the block only. They are guessed from names, and a wrong guess would garble a run's files."""
-    earlier = get_registered_secrets()
-    passwords = set(IN_COMMAND.findall(set_up))
-    for service in model["services"].values():
-        passwords.update(_find_passwords(service))
-    for password in passwords.difference(PUBLIC_WORDS, model["services"]):
-        if len(password) >= MIN_SECRET_LENGTH:
-            register_secrets([password, f"-p{password}"])  # a plain word is masked only as a whole, but MySQL's option has no space
-    try:
-        yield
-    finally:
-        clear_secrets()
-        register_secrets(earlier)
+def register_file_secrets(model: Model, set_up: str) -> None:
+    """Mask the secrets of a resolved Compose file and of its set-up command from now on."""
+    services = [_describe_service(model, name) for name in model["services"]]
+    register_settings([*services, Settings(commands=[[set_up]])])
 
 
-def _find_passwords(service: dict[str, Any]) -> list[str]:
-    environment = service.get("environment") or {}
-    # POSTGRES_PASSWORD_FILE has a path. Masking it would make the stored command useless for a replay.
-    variables = [unescape_dollars(f"{name}={value}") for name, value in environment.items() if value and not name.endswith("_FILE")]
-    parts = [service.get(key) or "" for key in ("entrypoint", "command")]
-    command = " ".join(part if isinstance(part, str) else " ".join(part) for part in parts)
-    return [*find_secrets(variables), *IN_COMMAND.findall(unescape_dollars(command))]
+def _describe_service(model: Model, name: str) -> Settings:
+    service = model["services"][name]
+    variables = {}
+    for section in ((service.get("build") or {}).get("args"), service.get("labels"), service.get("environment")):
+        variables.update(_read_variables(section or {}))
+    commands = [service.get("entrypoint"), service.get("command"), (service.get("healthcheck") or {}).get("test")]
+    commands += [hook.get("command") for key in ("pre_start", "post_start", "pre_stop") for hook in service.get(key) or ()]
+    settings = Settings([name, service.get("hostname", "")], variables, [_read_command(command) for command in commands if command])
+    files = {path: _read_file(source) for path, source in _list_files(model, service) if settings.is_worth_reading(path)}
+    return replace(settings, files=files)
+
+
+def _read_variables(section: Mapping[str, Any] | list[str]) -> dict[str, str]:
+    pairs = section.items() if isinstance(section, Mapping) else [text.partition("=")[::2] for text in section]
+    return {name: unescape_dollars(str(value)) for name, value in pairs if value}
+
+
+def _read_command(command: str | list[str]) -> list[str]:
+    words = [command] if isinstance(command, str) else command
+    return [unescape_dollars(str(word)) for word in words]
+
+
+def _list_files(model: Model, service: Model) -> Iterator[tuple[str, Model]]:
+    """Yield the path in the container and the definition of each of a service's secrets and configs."""
+    for section, folder in (("secrets", SECRETS_FOLDER), ("configs", "/")):
+        for use in service.get(section) or ():
+            yield posixpath.join(folder, use.get("target") or use["source"]), model.get(section, {}).get(use["source"], {})
+
+
+def _read_file(definition: Model) -> str:
+    if "content" in definition:
+        return unescape_dollars(definition["content"])
+    path = Path(unescape_dollars(definition.get("file", "")))
+    with contextlib.suppress(OSError, UnicodeDecodeError):  # it is looked for again in the container
+        if path.is_file() and path.stat().st_size <= MAX_FILE_BYTES:
+            return path.read_text(encoding="utf-8")
+    return ""

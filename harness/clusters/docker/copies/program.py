@@ -16,9 +16,9 @@ from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.cluster import EMPTY_ENV, Completed
 from splitbrain.harness.core.protocols.copies import CopySource
+from splitbrain.harness.core.util.colours import strip_colours
 
 MAX_QUOTED_CHARS, MAX_QUOTED_LINES = 400, 4
-COLOUR = re.compile(r"\x1b\[[0-9;]*[A-Za-z]")
 NO_NEWS = re.compile(
     r"(Container|Network|Volume|Image) \S+ +\w+(ing|ed|Healthy)|(Container|Image) \S+ Error\b.*"  # progress of Compose 2 and later
     r"|(Creating|Starting|Pulling|Building) .*|Encountered errors while .*"  # of Compose 1
@@ -61,7 +61,7 @@ class Compose:
 
 def quote_last_words(completed: Completed) -> str:
     """Return the end of a failed command's output on one line, without its reports of progress."""
-    output = COLOUR.sub("", mask(f"{completed.stdout}\n{completed.stderr}"))
+    output = strip_colours(mask(f"{completed.stdout}\n{completed.stderr}"))
     lines = [" ".join(line.split()) for line in output.splitlines()]
     news = list(dict.fromkeys(line for line in lines if line and not NO_NEWS.fullmatch(line)))
     last = news[-MAX_QUOTED_LINES:]

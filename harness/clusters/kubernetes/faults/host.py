@@ -32,7 +32,7 @@ from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import ClusterSpec, HostDefaults, LinkController, NodeLocation, Status
 from splitbrain.harness.core.protocols.fault_backend import Mechanism, NodeEvidence
-from splitbrain.harness.core.protocols.target import Node, list_secrets
+from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util.deadlines import finish_all
 
 SERVICE_NETWORK = "service of "  # and the node's name: no two nodes share such a network, so its addresses are not probed
@@ -40,10 +40,7 @@ MAX_ATTACH_ATTEMPTS, ATTACH_RETRY_S = 5, 2.0
 
 
 class PodHost(HostDefaults):
-    """The `AgentHost` of one run on pods. `containers` maps each node to its container; a node's label is the name of its pod.
-
-    `secrets` may be extended before `up` with values that must not appear in logs.
-    """
+    """The `AgentHost` of one run on pods. `containers` maps each node to its container; a node's label is the name of its pod."""
 
     links: LinkController | None = None
     lacks: Mapping[str, str] = UNSUPPORTED_EFFECTS
@@ -58,7 +55,6 @@ class PodHost(HostDefaults):
         agent_image: str,
     ) -> None:
         self.run_id, self.nodes = spec.run_id, nodes
-        self.secrets: list[str] = []
         self.plane = PodBackend(self, spec.emit, spec.say)
         self._kubectl, self._spec, self._containers, self._agent_namespace = kubectl, spec, containers, agent_namespace
         self._agent_image = agent_image
@@ -90,8 +86,7 @@ class PodHost(HostDefaults):
                 "the relay to the pods did not start", "no fault was injected", "check that `kubectl exec` works in this cluster"
             )
         if logs:
-            secrets = sorted({*self.secrets, *list_secrets(self._spec.target)} - {""}, key=len, reverse=True)
-            self._logs = {name: ContainerLog(self._kubectl, self._spec.logs / name / "service.log", secrets) for name in members}
+            self._logs = {name: ContainerLog(self._kubectl, self._spec.logs / name / "service.log") for name in members}
             for member in members.values():
                 self._follow_log(member, from_start=False)
         self._warn_of_data_loss()
@@ -107,7 +102,7 @@ class PodHost(HostDefaults):
             )
         is_target = bool(self._ports.get(node.name)) or not any(self._ports.values())
         container = self._containers[node.name]
-        return Member(node.name, container, pod, PodReactions(node.name, container, is_target, self._spec.emit, self.secrets))
+        return Member(node.name, container, pod, PodReactions(node.name, container, is_target, self._spec.emit))
 
     def _warn_of_data_loss(self) -> None:
         deleted = "delete" in self._spec.needs

@@ -29,8 +29,7 @@ class PodReactions:
     crashed      whether the latest exit was the service's own
     """
 
-    def __init__(self, node: str, container: str, has_data: bool, emit: Emit, secrets: Collection[str] = ()) -> None:
-        self._secrets = sorted(secrets, key=len, reverse=True)  # the event of a failed probe quotes its output
+    def __init__(self, node: str, container: str, has_data: bool, emit: Emit) -> None:
         self._node, self._container, self._has_data, self._emit = node, container, has_data, emit
         self.ended_by_us: set[str] = set()
         self.crashed = False
@@ -45,8 +44,7 @@ class PodReactions:
     def note_event(self, pod: Pod, event: JsonObject) -> None:
         """Record one of Kubernetes' own events about the node's pod."""
         reason, message = str(event.get("reason", "")), str(event.get("message", ""))
-        for secret in self._secrets:
-            message = message.replace(secret, "…")
+        message = mask(message)  # the event of a failed probe quotes its output
         if reason == "Killing" and f"{{{self._container}}}" in event["involvedObject"].get("fieldPath", ""):
             self._stopped_because[get_container_id(pod, self._container)] = message
         if (event.get("type") == "Warning" and reason != "BackOff") or reason in NOTABLE_REASONS:  # `compare` knows a back-off's length

@@ -16,7 +16,7 @@ from typing import BinaryIO
 
 from splitbrain.harness.clusters.kubernetes.kubectl import Kubectl, KubectlError
 from splitbrain.harness.clusters.kubernetes.pods import JsonObject, Pod
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.masking import mask_output
 
 RETRY_S, MAX_LINE_BYTES = 1.0, 1 << 24
 # The command replaces the shell, which leads a session. A background job ends that process group when stdin closes.
@@ -99,8 +99,8 @@ class NamespaceWatch:
 class ContainerLog:
     """Writes one node's output to logs/<node>/service.log, with the controller's arrival times and with secrets masked."""
 
-    def __init__(self, kubectl: Kubectl, path: Path, secrets: Sequence[str]) -> None:
-        self._kubectl, self._path, self._secrets = kubectl, path, secrets
+    def __init__(self, kubectl: Kubectl, path: Path) -> None:
+        self._kubectl, self._path = kubectl, path
         self.last: deque[str] = deque(maxlen=1)
 
     def _open(self) -> BinaryIO:
@@ -114,7 +114,5 @@ class ContainerLog:
             async with contextlib.aclosing(read_lines(argv)) as lines:
                 async for line in lines:
                     text, now = line.decode(errors="replace").rstrip("\r\n"), time.time()
-                    for secret in self._secrets:
-                        text = text.replace(secret, "…")
-                    self.last.append(mask(text))
+                    self.last.append(mask_output(text))
                     file.write(f"{time.strftime('%H:%M:%S', time.gmtime(now))}.{int(now * 1e3) % 1000:03d} {self.last[-1]}\n".encode())

@@ -4,7 +4,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters.attached.facts import find_secrets
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot, Inspector
 
@@ -38,11 +37,6 @@ def make_inspector(components, answers):
 )
 def test_pids_are_those_of_the_host(components, answers, pids):
     assert make_inspector(components, answers).pids(SEEN) == pids
-
-
-def test_passwords_stay_out_of_a_services_log():
-    env = ("ETCD_ROOT_PASSWORD=s3cret", "DB_USER=postgres", "DB_PASS=postgres", "PIN_TOKEN=1", "PATH=/bin")
-    assert find_secrets(env, ["p w of -o"]) == ["p w of -o", "s3cret"]
 
 
 @pytest.mark.parametrize(("components", "bridge"), [(DOCKER, "br-95d87468bac8"), (PODMAN, "podman1")])

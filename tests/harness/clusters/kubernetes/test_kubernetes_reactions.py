@@ -18,6 +18,7 @@ from splitbrain.harness.clusters.kubernetes.faults.restarts import explain_data_
 from splitbrain.harness.clusters.kubernetes.faults.services import list_addresses_within, match_services
 from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.secret_search import Settings, register_settings
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.panel import RunData
@@ -59,9 +60,10 @@ def test_values_from_secrets_are_masked_whatever_their_names():
     env = {"REDIS_AUTH": "hunter22", "DB_USER": "shop", "MODE": "cluster"}
     declared = [{"name": name, "valueFrom": {"secretKeyRef": {}}} for name in ("REDIS_AUTH", "DB_USER", "UNSET")]
     assert list_secret_values({"env": [*declared, {"name": "MODE", "value": "cluster"}]}, env) == ["hunter22"]
+    register_settings([Settings(declared=["hunter22"])])
     said, failed = [], {"type": "Warning", "reason": "Unhealthy", "message": "probe failed: AUTH hunter22"}
-    PodReactions("n1", "db", True, lambda kind, fields: said.append(fields["says"]), ["hunter22"]).note_event(make_pod(), failed)
-    assert said == ["n1: probe failed: AUTH …"]
+    PodReactions("n1", "db", True, lambda kind, fields: said.append(fields["says"])).note_event(make_pod(), failed)
+    assert said == ["n1: probe failed: AUTH ***"]
 
 
 def test_back_off_is_read_and_predicted():

@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.clusters.docker.copies.images import name_default_images, retag_builds
-from splitbrain.harness.clusters.docker.copies.passwords import mask_passwords
+from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
 from splitbrain.harness.clusters.docker.copies.user_commands import Original, refuse_commands_on_original
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.masking import mask_command
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.run.preparation.copies import list_local_commands
 from splitbrain.harness.store.plan import Plan
@@ -95,17 +95,16 @@ def test_the_commands_of_episodes_and_of_their_replacement_are_checked(tmp_path)
     ],
 )
 def test_the_passwords_of_a_set_up_command_are_masked(service, command):
-    with mask_passwords({"services": {"db": service}}, command):
-        masked = mask(command)
+    register_file_secrets({"services": {"db": service}}, command)
+    masked = mask_command(command)
     plan = Plan("", set_up=command, copy=Copy("abcdef", "sb-abcdef", "", masked_set_up=masked))
     assert "sesame" not in str(plan.compose_options)
-    assert mask(command) == command
 
 
 def test_a_command_that_only_refers_to_passwords_can_be_replayed():
     command = 'PGPASSWORD=$(cat /run/secrets/db) psql; mysql --password="$WORD"'
-    with mask_passwords({"services": {"db": {"environment": {"POSTGRES_PASSWORD_FILE": "/run/secrets/db"}}}}, command):
-        assert mask(command) == command
+    register_file_secrets({"services": {"db": {"environment": {"POSTGRES_PASSWORD_FILE": "/run/secrets/db"}}}}, command)
+    assert mask_command(command) == command
 
 
 def test_a_service_that_uses_the_default_tag_of_a_build_gets_the_new_image():

@@ -1,0 +1,92 @@
+"""Recognizes passwords by what stands before them: a variable's name, an option, or a key of a configuration file."""
+
+from __future__ import annotations
+
+import re
+
+_SECRET_WORD = re.compile(r"\w*(password|passwd|passphrase|pwd|secret|token|apikey)s?|(?!bypass|compass)\w*pass|\w*pw|credentials?")
+_SECRET_ENDING = re.compile(
+    r"(^|_)((api|access|account|private|master|encryption|encrypt|signing|license|app|auth|jwt|root|admin|set)_key"
+    r"|(master)?auth|erlang_cookie)$"
+)
+# These name a setting about a secret, as in TOKEN_TTL.
+_SETTING_ENDING = re.compile(
+    r"_(file|path|dir|url|uri|endpoint|host|port|name|id|user|username|type|method|mode|plugin|provider|backend|header|prefix|issuer|audience"
+    r"|encryption|algorithm|format|policy|enabled?|disabled?|required|length|size|count|limit|rounds|ttl|timeout|lifetime|age|interval"
+    r"|duration|validity|expir\w*|ms|secs?|seconds|minutes|hours|days)$"
+)
+_OTHER_NAME = re.compile(r"(old)?pwd|\w*(proxy_pass|cgi_pass|wsgi_pass|grpc_pass|cluster_token|(num|max)_tokens|initial_token)")
+_HARMLESS_VALUE = re.compile(
+    r"(?i:true|false|yes|no|on|off|none|null|nil|enabled?|disabled?|required|optional|trust|md5|scram-sha-\d+|[01]|)"
+    r"|\$+[A-Z_][A-Z_\d]*|\$+[a-z_]+|\$+\d|\$+[({].*|`.*|\{\{.*|env:.*"  # refers to a password
+    r"|[*.…?]+|\*\*\*.*|<.*>|\[\w+\]|%s|PASSWORD"  # stands for one
+    r"|/(run|etc|var|tmp|opt|usr|home|srv|mnt|data)(/[\w.-]+)*"
+)
+
+_VALUE = r"""(?:\\?"(?P<double>[^"\n]{1,512}?)\\?"|'(?P<single>[^'\n]{1,512})'|(?P<bare>[^\s"'\\;=-][^\s"'\\;]{0,511}))"""
+_NAME = r"(?P<name>\w[\w.-]{0,80})"
+_NEXT_SETTING = re.compile(r"[,&]\w+=|,$")
+# Each looks ahead for its value, since a value may have further settings in it.
+_STATEMENTS = [
+    re.compile(rf"{before}(?={_VALUE})", re.MULTILINE)
+    for before in (
+        rf"(?<![\w.-])-*{_NAME}(?:=| += *)",  # NAME=x, --name=x, name = x
+        rf"(?<!\S)--{_NAME} +",  # --name x
+        rf"""(?<![\w.-]){_NAME}\\?["']?: *(?=\\?["'])""",  # "name": "x"
+        rf"^[ \t]*{_NAME}:? +(?=\S+[ \t\r]*(?:#.*)?$|[\"'])",  # a line of YAML or of redis.conf
+        r"\b(?P<name>requirepass|masterauth) +",
+        r"\b(?P<name>auth-pass) +\S+ +",  # Sentinel
+        r"""(?P<name>)(?i:identified (?:with \w+ )?by|(?<![\w$"'-])password) +(?=\\?["'])""",  # SQL
+        r"(?P<name>)\b(?:redis|valkey)-cli [^\n;|&]{0,200}?(?<= )-a +",
+        r"(?P<name>)\b(?:mysql|mariadb)(?:-?admin|-?dump)? [^\n;|&]{0,200}?(?<= )-p",
+        r"(?P<name>)\bmongo(?:sh)? [^\n;|&]{0,200}?(?<= )-p +",
+        r"(?P<name>)\b(?i:(?:set)?user) \S+ on (?:[~&+]\S+ ){0,9}[\"']?>",  # Redis's access lists
+    )
+]
+# Output is mostly prose, so only the unmistakable forms count there. No value has a double quote, so JSON stays well-formed.
+_IN_OUTPUT = re.compile(
+    r"""(?i:password|passwd|(?<=[;_])pwd)(?:"""
+    r"""=(?P<bare>[^\s"'\\;&<=]{0,511}[^\s"'\\;&<=,)}\]])"""
+    r"""|'? ?[=:] ?'(?P<single>[^"'\\\n]{1,512})(?=')"""
+    r"""|(?:\\?")? ?[=:] ?\\?"(?![\s,:}\]])(?P<double>[^"\\\n]{1,512})(?=\\?"))"""
+)
+
+
+def split_name(name: str) -> list[str]:
+    """Return the words of a variable's or setting's name, in lower case."""
+    return [word.lower() for word in re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", name)]
+
+
+def is_secret_name(name: str) -> bool:
+    """Return whether a variable or setting of this name holds a secret."""
+    words = split_name(name)
+    joined = "_".join(words)
+    if _OTHER_NAME.fullmatch(joined) or _SETTING_ENDING.search(joined):
+        return False
+    return any(map(_SECRET_WORD.fullmatch, words)) or _SECRET_ENDING.search(joined) is not None
+
+
+def is_harmless(value: str) -> bool:
+    """Return whether what stands in a password's place is a switch, a reference or a placeholder."""
+    return _HARMLESS_VALUE.fullmatch(value) is not None
+
+
+def find_stated_passwords(text: str) -> list[str]:
+    """Return the passwords in a command, a script or a configuration file."""
+    values = []
+    for pattern in _STATEMENTS:
+        for match in pattern.finditer(text):
+            if match["name"] in ("", "pwd") or is_secret_name(match["name"]):  # MongoDB's `pwd` is not the shell's PWD
+                values.append(match["double"] or match["single"] or _NEXT_SETTING.split(match["bare"])[0])
+    return [value for value in values if not is_harmless(value)]
+
+
+def replace_stated_passwords(output: str, marker: str) -> str:
+    """Replace the passwords that a program's output labels as such."""
+
+    def replace(match: re.Match[str]) -> str:
+        value = match["double"] or match["single"] or match["bare"]
+        return match[0] if is_harmless(value) else match[0].removesuffix(value) + marker
+
+    lowered = output.lower()
+    return _IN_OUTPUT.sub(replace, output) if "passw" in lowered or "pwd" in lowered else output
