@@ -17,7 +17,6 @@ class Admission(msgspec.Struct, frozen=True):
     connections         the most that the clients may open to one server, so that the application keeps its share; 0 if unlimited
     warned              the warnings that have been printed
     hazards             what faults could destroy there; None if nothing has found that out
-    masked_set_up       for a series on copies: the set-up command without the passwords that its first copy has shown
     unsuitable          fault -> why a run on this system injects it only if the user names it
     fails_over          False if the survey has found nothing that would replace a failed primary
     topology            that of the surveyed nodes, for commands that choose episodes before a cluster is up
@@ -30,7 +29,6 @@ class Admission(msgspec.Struct, frozen=True):
     connections: int = 0
     warned: tuple[str, ...] = ()
     hazards: Hazards | None = None
-    masked_set_up: str = ""
     unsuitable: dict[str, str] = {}
     fails_over: bool = True
     topology: Topology | None = None

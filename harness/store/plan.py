@@ -22,6 +22,7 @@ from splitbrain.harness.core import defaults
 from splitbrain.harness.core.compose_option import add_override_file, join_compose_files, split_compose_files
 from splitbrain.harness.core.durations import LIMITS
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.masking import mask_command
 from splitbrain.harness.core.protocols.cluster import Attach, Ssh
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
 from splitbrain.harness.core.registry import Untrusted, split_file
@@ -160,7 +161,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
             "--project-directory": self.project_directory and os.path.relpath(self.project_directory),
             "--profile": ",".join(self.profile),
             "--without": ",".join(self.without),
-            "--set-up": self.set_up if self.copy is None else self.copy.masked_set_up,  # they are printed and stored
+            "--set-up": mask_command(self.set_up),  # they are printed and stored
         }
 
     @property

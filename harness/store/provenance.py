@@ -41,19 +41,12 @@ def store_plan(plan: Plan, path: Path) -> None:
     map_file_names(stored, shorten)
     stored.reuse_images = False  # a replay tests today's code
     stored.found_data = {}
-    stored.set_up = mask_set_up(plan)
+    stored.set_up = mask_command(plan.set_up)
     map_copy_paths(stored, shorten)
     stored.target_options = {name: shorten_option(value) for name, value in plan.target_options.items()}
     identifier, text = os.urandom(8).hex(), format_plan(stored)
     replace_file(path, f"{ID_LINE}{identifier}\n{text}")
     record_run(identifier, tomllib.loads(text), paths)
-
-
-def mask_set_up(plan: Plan) -> str:
-    """Return the set-up command as it is stored. Only a copy that has started shows which words are its passwords."""
-    if plan.copy is not None:
-        return plan.copy.masked_set_up
-    return plan.admission.masked_set_up or mask_command(plan.set_up)
 
 
 def make_relative(name: str) -> str:

@@ -27,7 +27,7 @@ from splitbrain.harness.cli.system_files import apply_file_defaults, check_origi
 from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.core.durations import LIMITS
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, SplitbrainError, UsageError, format_error
-from splitbrain.harness.core.masking import mask_option
+from splitbrain.harness.core.masking import mask_command, mask_option
 from splitbrain.harness.core.protocols.target import node_names
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.undecided import describe_undecided
@@ -53,7 +53,7 @@ from splitbrain.harness.run.preparation.project_files import settle_project_file
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.setup import choose_default_options, set_up
 from splitbrain.harness.store.plan import STORED_FIELDS, Plan, locate_files, read_plan
-from splitbrain.harness.store.provenance import mask_set_up, store_plan
+from splitbrain.harness.store.provenance import store_plan
 from splitbrain.harness.store.resolve import load_workload_class, make_target
 from splitbrain.harness.store.runs import report_write_errors
 
@@ -256,7 +256,7 @@ def _store_search_plan(plan: Plan, folder: Path) -> None:
             stored.nemesis = plan.nemesis
         plan.frequent_snapshots = stored.frequent_snapshots  # a search of an earlier release continues as it began
         plan.load_style = stored.load_style  # a search goes on with the load that it began with
-        if stored.set_up == mask_set_up(plan):
+        if stored.set_up == mask_command(plan.set_up):
             stored.set_up = plan.set_up
         if plan.attach:  # the clients are fitted to the connections that are free now
             stored.concurrency = plan.concurrency

@@ -95,7 +95,6 @@ class Copy(msgspec.Struct, frozen=True):
     original: tuple[str, ...] = ()
     disks: dict[str, Any] = {}
     notes: tuple[str, ...] = ()
-    masked_set_up: str = ""  # the set-up command without the file's passwords, as a run's folder may have it
     original_ports: tuple[PublishedPort, ...] = ()  # those that the Engine reports come before those that only the file has
     advertised: tuple[AdvertisedAddress, ...] = ()
 

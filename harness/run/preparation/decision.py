@@ -174,7 +174,6 @@ def _admit(request: Request, facts: Facts, system: SystemReport | None) -> Admis
         plan.admission,
         confirmed=request.confirmed,
         hazards=_assess_hazards(facts, system),
-        masked_set_up=plan.copy.masked_set_up if plan.copy is not None else "",
     )
     if system is None or not system.answered:
         return admission

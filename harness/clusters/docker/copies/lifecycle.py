@@ -42,7 +42,6 @@ from splitbrain.harness.clusters.docker.engine import RUN, Engine
 from splitbrain.harness.clusters.docker.helper import remove_container
 from splitbrain.harness.clusters.docker.images import ensure_images
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
-from splitbrain.harness.core.masking import mask_command
 from splitbrain.harness.core.protocols.cluster import Completed, Say
 from splitbrain.harness.core.protocols.copies import Copy, CopyDiscarded, CopySource, DiskRequest
 from splitbrain.harness.core.util.interrupts import defer_first_interrupt, interrupt_on_sigterm
@@ -92,11 +91,10 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         for note in copy.notes:
             say(f"note: {note}")
         with engine.translate_errors("starting the copy"):
-            masked_set_up = mask_command(source.set_up)
             notes = _start_copy(engine, compose, copy, source.set_up, settings.ready_timeout_s, say)
         for note in notes:
             say(f"note: {note}")
-        yield msgspec.structs.replace(copy, notes=(*copy.notes, *notes), masked_set_up=masked_set_up)
+        yield msgspec.structs.replace(copy, notes=(*copy.notes, *notes))
 
 
 def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, say: Say) -> Blueprint:

@@ -44,7 +44,8 @@ def _read_command(command: str | list[str]) -> list[str]:
 def _list_files(model: Model, service: Model) -> Iterator[tuple[str, Model]]:
     """Yield the path in the container and the definition of each of a service's secrets and configs."""
     for section, folder in (("secrets", SECRETS_FOLDER), ("configs", "/")):
-        for use in service.get(section) or ():
+        for given in service.get(section) or ():
+            use = {"source": given} if isinstance(given, str) else given
             yield posixpath.join(folder, use.get("target") or use["source"]), model.get(section, {}).get(use["source"], {})
 
 

@@ -19,6 +19,7 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.core import defaults, fault_gate, registry
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.hazards import Hazards
+from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.experiments import single_run
@@ -69,7 +70,8 @@ def project(tmp_path, monkeypatch):
 
     @contextlib.contextmanager
     def provide_copy(plan):
-        plan.copy = Copy("1", "sb-1", "cluster.yaml", masked_set_up=plan.set_up.replace("hunter2", "***")) if plan.compose_files else None
+        register_secrets(plan.set_up.split()[1:])
+        plan.copy = Copy("1", "sb-1", "cluster.yaml") if plan.compose_files else None
         yield
 
     def begin_run(run):
@@ -274,7 +276,7 @@ def test_look_prints_no_variable_of_a_container(project, capsys):
 
 def test_a_search_stores_its_set_up_without_the_passwords_that_its_copy_has_shown(project):
     prepare("search", *PLACES["copy"], "--jobs", "1", "--name", "mine", "--set-up", "./seed hunter2")
-    assert read_plan(Path("store/search-mine/plan.toml")).set_up == "./seed ***"
+    assert read_plan(Path("store/search-mine/plan.toml")).set_up == "./seed ***masked***"
 
 
 def test_a_search_on_copies_names_the_nodes_that_would_not_come_back(project, capsys):

@@ -15,6 +15,7 @@ from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
 from splitbrain.harness.clusters.docker.copies.marker import mark_copy
 from splitbrain.harness.clusters.docker.project_runs import ProjectRuns
 from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.cluster import Completed, NodeLocation
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
 from splitbrain.harness.experiments.search.loop import SearchSettings
@@ -24,7 +25,7 @@ from splitbrain.harness.store.provenance import store_plan
 from tests.harness.gated_project import imitate_project
 
 SOURCE = CopySource(("/srv/shop/compose.yaml",))
-COPY = Copy("abcdef", "sb-abcdef", "compose.json", disks={"devices": {"data": "/dev/loop9"}}, masked_set_up="login ***masked***")
+COPY = Copy("abcdef", "sb-abcdef", "compose.json", disks={"devices": {"data": "/dev/loop9"}})
 
 
 @pytest.mark.parametrize("nemesis", [["default"], ["kill"]])
@@ -84,6 +85,7 @@ def test_a_failed_set_up_ends_the_start(monkeypatch):
 
 
 def test_the_stored_plan_has_no_password(tmp_path):
+    register_secrets(["sesame"])
     store_plan(Plan("redis", set_up="login sesame", copy=COPY), tmp_path / "plan.toml")
     assert "sesame" not in (tmp_path / "plan.toml").read_text()
 

@@ -9,7 +9,6 @@ from splitbrain.harness.clusters.docker.copies.passwords import register_file_se
 from splitbrain.harness.clusters.docker.copies.user_commands import Original, refuse_commands_on_original
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import mask_command
-from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.run.preparation.copies import list_local_commands
 from splitbrain.harness.store.plan import Plan
 
@@ -96,8 +95,7 @@ def test_the_commands_of_episodes_and_of_their_replacement_are_checked(tmp_path)
 )
 def test_the_passwords_of_a_set_up_command_are_masked(service, command):
     register_file_secrets({"services": {"db": service}}, command)
-    masked = mask_command(command)
-    plan = Plan("", set_up=command, copy=Copy("abcdef", "sb-abcdef", "", masked_set_up=masked))
+    plan = Plan("", set_up=command)
     assert "sesame" not in str(plan.compose_options)
 
 
