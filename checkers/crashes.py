@@ -1,39 +1,46 @@
-"""Explains a run's unexpected exits: what the process logged as its reason, where that is in the log, and the last fault on its node."""
+"""Explains a run's crashes: what the process logged as its reason, and where that is in the log."""
 
 from __future__ import annotations
 
 from bisect import bisect_left
 from collections import defaultdict, deque
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import cached_property
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.crash_lines import CrashLine, find_crash_line
+from splitbrain.checkers.crash_lines import MAX_TRACE_LINES, CrashLine, find_crash_line, quote_crash_line
+from splitbrain.checkers.crash_rulings import FINDINGS, Ruling, rule_on_ends
+from splitbrain.checkers.crash_scene import CrashScene
+from splitbrain.checkers.crash_signs import Death, Sign
+from splitbrain.checkers.process_ends import BURST_NS, MAX_AGE_NS, RECENT_NS, ProcessEnd, list_process_ends, read_signs
 from splitbrain.harness.check.dead_answers import EXIT_EVENTS
-from splitbrain.harness.check.intervals import SILENCING_KINDS, FaultInterval, fault_intervals, get_affected_nodes
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.logs import PlacedLine
 
-RECENT_NS, MAX_AGE_NS = 5_000_000_000, 60_000_000_000  # before the exit; see `find_crash_line`
 LOG_DELAY_NS = 20_000_000  # the last lines may arrive just after the news of the exit
 MAX_LINES, MAX_CHARS = 100_000, 100_000_000  # of the last output that is searched
-SIGKILL_CODES = (-9, 137)
 
 
 class Crash(NamedTuple):
-    """An exit event. If the log has its `reason`, that is in `line`."""
+    """A crash, with the fields of an exit event. If the log has its `reason`, that is in `line`. If it `is_inside`, its node lived on."""
 
     event: Mapping[str, Any]
     reason: CrashLine | None = None
     line: PlacedLine | None = None
+    is_inside: bool = False
 
     @property
     def node(self) -> str:
         """The node that crashed."""
         return str(self.event.get("node"))
+
+    @property
+    def time(self) -> int:
+        """When the process ended."""
+        return int(self.event["time"])
 
     @property
     def kind(self) -> str | None:
@@ -44,57 +51,82 @@ class Crash(NamedTuple):
         return None if code is None else f"exit code {code}"
 
 
+def list_crashes(history: History, context: CheckContext) -> list[ProcessEnd]:
+    """Return the crashes that are findings, whether or not their nodes exited."""
+    return CrashEvidence(history, context).list_ends(*FINDINGS)
+
+
 class CrashEvidence:
-    """The logs and the faults of one run."""
+    """The ends of one run's processes, and its logs. `signs` are read from those unless they are given."""
 
-    def __init__(self, history: History, context: CheckContext) -> None:
+    def __init__(self, history: History, context: CheckContext, signs: Mapping[str, Sequence[Sign]] | None = None) -> None:
         self._logs = context.service_lines
-        self._faults: list[FaultInterval] = []
-        with suppress(HistoryError):  # other checkers report a damaged history, and a crash remains a crash
-            self._faults = [fault for fault in fault_intervals(history) if not fault.skipped]
-        self._process_ends: dict[str, list[int]] = defaultdict(list)  # by node
-        for event in context.events:
-            if event.get("event") in EXIT_EVENTS:
-                self._process_ends[str(event.get("node"))].append(event["time"] + LOG_DELAY_NS)
-        for fault in self._faults:
-            if fault.in_place and fault.kind in SILENCING_KINDS and fault.kind != "pause":
-                for node in get_affected_nodes(fault.value):
-                    self._process_ends[node].append(fault.certain[0])
-        for times in self._process_ends.values():
-            times.sort()
+        self.scene = CrashScene(history, context)
+        if signs is None:
+            signs = read_signs(self._logs, context.events)
+        ends = list_process_ends(context.events, signs, self.scene.has_interfered)
+        self._rulings = list(rule_on_ends(ends, self.scene))
 
-    def explain(self, event: Mapping[str, Any]) -> Crash:
-        """Return an exit with the reason that its own process logged, if it did."""
-        if event.get("code") in SIGKILL_CODES:  # it got no chance to say anything, so it had survived whatever it logged
+    def list_ends(self, *rulings: Ruling) -> list[ProcessEnd]:
+        """Return the ends that have one of these rulings, in order of time."""
+        return [end for end, ruling in self._rulings if ruling in rulings]
+
+    def explain(self, end: ProcessEnd) -> Crash:
+        """Return an end with the reason that its own process logged, if it did."""
+        event = {**end.event, "node": end.node, "time": end.time}
+        if end.signs:
+            return Crash(event, *self._explain_signs(end), is_inside=True)
+        if end.death is Death.KILLED:  # it got no chance to say anything, so it had survived whatever it logged
             return Crash(event)
-        lines = self._read_last_lines(str(event.get("node")), event["time"])
-        first_recent = bisect_left(lines, event["time"] - RECENT_NS, key=lambda line: line.time)
+        lines = self._read_lines(end, end.time - MAX_AGE_NS, end.event["time"] + LOG_DELAY_NS)
+        first_recent = bisect_left(lines, end.time - RECENT_NS, key=lambda line: line.time)
         reason = find_crash_line([line.text for line in lines], first_recent)
         return Crash(event) if reason is None else Crash(event, reason, lines[reason.position])
 
-    def _read_last_lines(self, node: str, exited: int) -> list[PlacedLine]:
+    def _explain_signs(self, end: ProcessEnd) -> tuple[CrashLine, PlacedLine]:
+        """A signal from outside is its own reason. Otherwise the process has usually logged a better one than the sign."""
+        sign = next(sign for sign in end.signs if sign.form.death is end.death)
+        last = end.signs[-1]
+        lines = self._read_lines(end, end.time - RECENT_NS, last.line.time + BURST_NS)
+        last_position = bisect_left(lines, last.line.offset, key=lambda line: line.offset)
+        del lines[last_position + (1 if last.form.is_from_parent else MAX_TRACE_LINES) :]
+        offsets = [line.offset for line in lines]
+        if sign.line.offset not in offsets:
+            return quote_crash_line([mask(sign.line.text)], 0), sign.line
+        texts = [line.text for line in lines]
+        reason = None
+        if end.death not in (Death.TRAPPED, Death.KILLED):
+            reason = find_crash_line(texts, bisect_left(lines, end.time - BURST_NS, key=lambda line: line.time))
+        reason = reason or quote_crash_line(texts, offsets.index(sign.line.offset))
+        return reason, lines[reason.position]
+
+    @cached_property
+    def _boundaries(self) -> dict[str, list[int]]:
+        """Node -> the times at which the output of one process is over."""
+        boundaries = defaultdict(list)
+        for event in self.scene.events:
+            if event.get("event") in EXIT_EVENTS:
+                boundaries[str(event.get("node"))].append(event["time"] + LOG_DELAY_NS)
+        for end, _ in self._rulings:
+            if end.signs and end.death is not Death.POSSIBLE:
+                boundaries[end.node].append(end.signs[-1].line.time + 1)
+        for node in {end.node for end, _ in self._rulings}:
+            boundaries[node] += [fault.certain[0] for fault in self.scene.list_endings(node) if fault.in_place]
+            boundaries[node].sort()
+        return boundaries
+
+    def _read_lines(self, end: ProcessEnd, begin: int, until: int) -> list[PlacedLine]:
+        """Return the node's lines between two times, without those of earlier processes."""
         if self._logs is None:
             return []
-        begin = exited - MAX_AGE_NS
-        if earlier_count := bisect_left(self._process_ends[node], exited):
-            begin = max(begin, self._process_ends[node][earlier_count - 1])
+        if earlier_count := bisect_left(self._boundaries[end.node], end.time):
+            begin = max(begin, self._boundaries[end.node][earlier_count - 1])
         lines: deque[PlacedLine] = deque()
         chars = 0
         with suppress(OSError):  # the finding then quotes the last output that its event has
-            for line in self._logs.read_node(node, begin, exited + LOG_DELAY_NS):
+            for line in self._logs.read_node(end.node, begin, until):
                 lines.append(line._replace(text=mask(line.text)))
                 chars += len(lines[-1].text)
                 while len(lines) > MAX_LINES or chars > MAX_CHARS:
                     chars -= len(lines.popleft().text)
         return list(lines)
-
-    def find_last_fault(self, crash: Crash) -> FaultInterval | None:
-        """Return the fault on the node that began or was lifted last before the crash."""
-        exited = crash.event["time"]
-
-        def get_last_change(fault: FaultInterval) -> int:
-            lifted = fault.certain[1]
-            return lifted if lifted is not None and lifted <= exited else fault.start
-
-        earlier = [fault for fault in self._faults if fault.start <= exited and crash.node in get_affected_nodes(fault.value)]
-        return max(reversed(earlier), key=get_last_change, default=None)

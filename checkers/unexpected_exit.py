@@ -1,23 +1,22 @@
-"""Unexpected exit: a node's service exited without being stopped.
+"""Unexpected exit: a node's service, or one of its processes, ended without being stopped.
 
-Each such exit (a panic, a failed assertion, an out-of-memory kill) is reported as `unexpected-exit`, which rules out no consistency model.
-A process that a fault or the teardown killed does not count, since the cluster records the exits that it caused. Nor does one that exited
-while its disk was dead or full, or after its files were damaged, because a careful service stops then. One that outlasted a full disk or a
-resource limit may have begun to stop, and gets 2 s to finish. The verdict is `unknown` if the only exits are kills while the whole
-machine was out of memory. A node that leaves the cluster may exit or abort, but not with a segmentation fault or the like.
-Some systems stop a removed member by an abort or a panic, so that is only stated.
+Each such crash (a panic, a failed assertion, an out-of-memory kill) is reported as `unexpected-exit`, which rules out no consistency model.
+`crash_rulings.py` says which ones a fault explains. The verdict is `unknown` if the only crashes are kills while the whole machine was out
+of memory.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
+from splitbrain.checkers.crash_rulings import FINDINGS, STOPPING_NS, Ruling
+from splitbrain.checkers.crash_signs import Death
 from splitbrain.checkers.crashes import Crash, CrashEvidence
-from splitbrain.harness.check.intervals import fault_intervals, format_fault_phrase
+from splitbrain.checkers.process_ends import CRASH, ProcessEnd
+from splitbrain.harness.check.intervals import format_fault_phrase
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.aliases import format_name_list
-from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.overload import MEMORY, OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.util.formatting import shorten
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER, LOGGED_MARKER, split_quoted_output
@@ -26,18 +25,18 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.store.logs import SERVICE_LOG
 
 RUNS = frozenset({"load", "directed"})
-CRASH = "unexpected-exit"
 MAX_EXAMPLES, MAX_KINDS = 8, 20
 MAX_HEADLINE_QUOTE_CHARS = 100
-STOPPING_NS = 2_000_000_000
-KILLED_CODE = 137  # of a container, after SIGKILL
-ABORT_CODES = (-6, 134)  # of a process and of a container, after SIGABRT
-TRAP_SIGNALS = (4, 7, 8, 11)  # Linux's SIGILL, SIGBUS, SIGFPE and SIGSEGV
-TRAP_CODES = frozenset(code for number in TRAP_SIGNALS for code in (-number, 128 + number))  # of a process, and of a container
+NOTES = {  # the code and the headline
+    Ruling.LEAVING: ("crashed-while-leaving", "{} crashed during a change of membership, in which a leaving node may exit"),
+    Ruling.STOPPING: ("crashed-while-stopping", "{} crashed during a fault or command that may stop it"),
+    Ruling.RESTARTED: ("application-restarted", "{} exited while its database was down and restarted by itself, which counts as downtime"),
+    Ruling.UNCONFIRMED: ("process-ended", "a process of {} ended unexpectedly, but nothing shows that it was the server"),
+}
 
 
 class UnexpectedExit:
-    """Reads the run's `unexpected-exit` events."""
+    """Reads the run's `unexpected-exit` events and its nodes' logs."""
 
     name: ClassVar[str] = "unexpected-exit"
 
@@ -46,116 +45,95 @@ class UnexpectedExit:
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with a reason and an anomaly for each different crash. Repeats fill the anomalies up to 8."""
-        removals = _list_removals(history, context)
-        excused = list(_pair_exits_with_excuses(context.events, removals))
-        exits = [event for event, excuses in excused if not excuses]
-        leaving = [event for event, excuses in excused if excuses and excuses <= removals]
-        remarks = _describe_leaving_crashes(leaving, history, context)
-        if not exits:
-            return Verdict(True, reasons=remarks)
-        shortages = [event for event in context.events if event.get("lacks") == MEMORY]
-        if all(_is_killed_during(event, shortages) for event in exits):
-            headline = f"{exits[0].get('node')} was killed while the machine was out of memory"
-            return Verdict.unknown("exit-undecided", headline, _describe_exit(exits[0]), OVERLOAD_HINT)
         evidence = CrashEvidence(history, context)
+        notes = list(_list_notes(evidence, context))
+        ends = evidence.list_ends(*FINDINGS)
+        if not ends:
+            return Verdict(True, reasons=notes)
+        shortages = [event for event in context.events if event.get("lacks") == MEMORY]
+        if all(_is_killed_during(end, shortages) for end in ends):
+            headline = f"{ends[0].node} was killed while the machine was out of memory"
+            return Verdict.unknown("exit-undecided", headline, _describe_end(evidence.explain(ends[0])), OVERLOAD_HINT)
         by_kind: dict[str | None, list[Crash]] = {}
-        for crash in map(evidence.explain, exits):
+        for crash in map(evidence.explain, ends):
             by_kind.setdefault(crash.kind, []).append(crash)
         groups = list(by_kind.values())[:MAX_KINDS]
         shown = [group[0] for group in groups]
-        repeats = sorted((crash for group in groups for crash in group[1:]), key=lambda crash: crash.event["time"])
+        repeats = sorted((crash for group in groups for crash in group[1:]), key=lambda crash: crash.time)
         shown += repeats[: max(0, MAX_EXAMPLES - len(shown))]
         anomalies = [_build_anomaly(crash, evidence, context) for crash in shown]
         reasons = [_build_reason(group, anomaly) for group, anomaly in zip(groups, anomalies, strict=False)]
-        return Verdict(False, anomalies=anomalies, counts={CRASH: len(exits)}, reasons=[*reasons, *remarks])
+        return Verdict(False, anomalies=anomalies, counts={CRASH: len(ends)}, reasons=[*reasons, *notes])
 
 
-def _list_removals(history: History, context: CheckContext) -> set[str]:
-    """Return the ids of the membership faults, if one may excuse an exit."""
-    if not {CRASH, "may-exit"} <= {event.get("event") for event in context.events}:
-        return set()
-    try:
-        return {str(fault.invoked) for fault in fault_intervals(history) if fault.kind == "membership"}
-    except HistoryError:  # other checkers report a damaged history
-        return set()
+def _list_notes(evidence: CrashEvidence, context: CheckContext) -> Iterator[Reason]:
+    """Yield one note for each kind of end that is no finding, but should be known."""
+    for ruling, (code, headline) in NOTES.items():
+        ends = [end for end in evidence.list_ends(ruling) if _deserves_note(end, ruling, evidence)]
+        if ends:
+            nodes = format_name_list(sorted({end.node for end in ends}))
+            yield Reason(code, headline.format(nodes), _build_anomaly(evidence.explain(ends[0]), evidence, context).message)
 
 
-def _describe_leaving_crashes(exits: Sequence[Mapping[str, Any]], history: History, context: CheckContext) -> list[Reason]:
-    """Return one remark if any of these exits of leaving members was an abort, or followed a fatal log line."""
-    if not exits:
-        return []
-    evidence = CrashEvidence(history, context)
-    crashes = [crash for crash in map(evidence.explain, exits) if crash.reason is not None or crash.event.get("code") in ABORT_CODES]
-    if not crashes:
-        return []
-    nodes = format_name_list(sorted({crash.node for crash in crashes}))
-    headline = f"{nodes} crashed during a change of membership, in which a leaving node may exit"
-    return [Reason("crashed-while-leaving", headline, _build_anomaly(crashes[0], evidence, context).message)]
+def _deserves_note(end: ProcessEnd, ruling: Ruling, evidence: CrashEvidence) -> bool:
+    if end.death is Death.ABORTED:
+        return True
+    if ruling is Ruling.LEAVING:
+        return evidence.explain(end).reason is not None
+    return ruling is not Ruling.STOPPING  # an orderly shutdown logs errors too
 
 
 def _build_anomaly(crash: Crash, evidence: CrashEvidence, context: CheckContext) -> Anomaly:
-    fault = evidence.find_last_fault(crash)
+    fault = evidence.scene.find_last_fault(crash.node, crash.time)
     witness = {key: crash.event.get(key) for key in ("node", "code", "says", "time")}
     witness["last_fault"] = "" if fault is None else format_fault_phrase(fault)
-    message = _describe_exit(crash.event)
+    if any((end.node, end.time) == (crash.node, crash.time) for end in evidence.list_ends(Ruling.UNRESTARTED)):
+        witness["lost_database"] = True
+    message = _describe_end(crash)
     if crash.reason is not None and crash.line is not None and context.service_lines is not None:
         number = context.service_lines.find_line_number(crash.node, crash.line)
         witness |= {"file": SERVICE_LOG, "line": number, "text": crash.reason.quote}
         place = f"at {crash.line.time / 1e9:.1f} s (logs/{crash.node}/{SERVICE_LOG}:{number})"
         message = f"{split_quoted_output(message)[0].rstrip('; ')}; {place} it{LOGGED_MARKER}{crash.reason.quote}"
+    if crash.is_inside:
+        witness["says"] = message
     return Anomaly(CRASH, message, kind=crash.kind, witness=witness, faults=[] if fault is None else [fault.text()])
 
 
 def _build_reason(crashes: Sequence[Crash], example: Anomaly) -> Reason:
     """Describe the crashes of one kind, of which the example is the first."""
+    return Reason(CRASH, summarize_crashes(crashes, "lost_database" in example.witness), example.message)
+
+
+def summarize_crashes(crashes: Sequence[Crash], has_lost_database: bool = False) -> str:
+    """Return the headline for crashes of one kind."""
     first = crashes[0]
     nodes = format_name_list(sorted({crash.node for crash in crashes}))
     name = CRASH if len(crashes) == 1 else f"{CRASH} ×{len(crashes):,}"
+    if has_lost_database:
+        return f"{nodes} exited while its database was down and did not come back by itself ({name})"
     if first.reason is None:
         code = "" if first.kind is None else f" with code {first.event['code']}"
-        return Reason(CRASH, f"{nodes} exited{code} without being killed by a fault ({name})", example.message)
+        return f"{nodes} exited{code} without being killed by a fault ({name})"
     quote = shorten(first.reason.quote, MAX_HEADLINE_QUOTE_CHARS, tail_chars=MAX_HEADLINE_QUOTE_CHARS // 2)
-    return Reason(CRASH, f"{nodes} crashed ({name}) and{LOGGED_MARKER}{quote}", example.message)
+    return f"{nodes} crashed ({name}) and{LOGGED_MARKER}{quote}"
 
 
-def _is_killed_during(event: Mapping[str, Any], shortages: Iterable[Mapping[str, Any]]) -> bool:
+def _is_killed_during(end: ProcessEnd, shortages: Iterable[Mapping[str, Any]]) -> bool:
     # The kill ends the shortage, and is noticed a little later.
-    return event.get("code") == KILLED_CODE and measure_overload_s(shortages, event["time"] - STOPPING_NS, event["time"]) > 0
+    return end.death in (Death.KILLED, Death.UNNAMED) and measure_overload_s(shortages, end.time - STOPPING_NS, end.time) > 0
 
 
-def _describe_exit(event: Mapping[str, Any]) -> str:
+def _describe_end(crash: Crash) -> str:
     """Return the anomaly's message, with what the cluster's own message adds to it: a reason, and the service's last output."""
-    node, code = event.get("node"), event.get("code")
-    reason, _, output = split_quoted_output(str(event.get("says") or ""))
+    if crash.is_inside:
+        return f"a process of {crash.node} died at {crash.time / 1e9:.1f} s while the node kept running"
+    code = crash.event.get("code")
+    reason, _, output = split_quoted_output(str(crash.event.get("says") or ""))
     with_code = "" if code is None else f" with code {code}"
     parts = [
-        f"the service of {node} exited unexpectedly at {event['time'] / 1e9:.1f} s{with_code}",
-        "" if reason.startswith(f"{node} exited") else reason.rstrip("; "),
+        f"the service of {crash.node} exited unexpectedly at {crash.time / 1e9:.1f} s{with_code}",
+        "" if reason.startswith(f"{crash.node} exited") else reason.rstrip("; "),
         output and LAST_OUTPUT_MARKER + output,
     ]
     return "; ".join(filter(None, parts))
-
-
-def _pair_exits_with_excuses(
-    events: Iterable[Mapping[str, Any]], removals: Collection[str]
-) -> Iterator[tuple[Mapping[str, Any], set[str]]]:
-    """Yield each exit event with the ids of the faults that excuse it. `removals` has the ids of the membership faults."""
-    excuses: dict[str, tuple[frozenset[str], bool]] = {}  # fault id -> its nodes, and whether its damage is permanent
-    stopping: dict[str, tuple[str, int]] = {}  # node -> a fault id, and until when it may still exit from an error that the fault caused
-    for event in events:
-        if event.get("event") == "may-exit":
-            excuses[event["token"]] = frozenset(event["nodes"]), bool(event["for_good"])
-        elif event.get("event") == "may-exit-no-more" and not excuses.get(event["token"], (frozenset(), False))[1]:
-            excuses.pop(event["token"], None)
-            for node in event.get("running", ()):
-                stopping[node] = event["token"], event["time"] + STOPPING_NS
-        elif event.get("event") == "unexpected-exit":
-            node = event.get("node", "")
-            excusing = {token for token, (nodes, _) in excuses.items() if node in nodes}
-            if event.get("code") in TRAP_CODES:
-                excusing.difference_update(removals)
-            if node in stopping:
-                token, until = stopping.pop(node)
-                if event["time"] <= until:
-                    excusing.add(token)
-            yield event, excusing

@@ -83,16 +83,6 @@ def quote_line(line: LogLine) -> Wrote:
     return Wrote(line.node, round(line.time / 1e9, 1), _shorten_around(_LINE_PREFIX.sub("", _extract_message(line.text)).strip(), 0))
 
 
-def strip_log_prefix(text: str) -> str:
-    """Return a line without its time and level. Of a JSON line, return the message, and the fields that say what failed."""
-    message = _extract_message(text)
-    if message != text:
-        fields = msgspec.json.decode(text, type=dict[str, object])
-        details = [str(fields[name]) for name in ("error", "err", "attr") if fields.get(name)]
-        message = ": ".join([message, *details])
-    return _LINE_PREFIX.sub("", message).strip()
-
-
 @cache
 def _compile_patterns() -> list[list[re.Pattern[str]]]:
     """Compile EVENT_PATTERNS. Doing that on import would delay every check, also of a file without logs."""

@@ -16,7 +16,9 @@ def describe_last_fault(anomaly: Anomaly | None) -> str:
 
 
 def advise_on_crash(anomaly: Anomaly) -> str:
-    """Return where to read on, or "" unless the anomaly is a crash whose reason is in the log."""
+    """Return what to do, or "" unless the anomaly is a crash with a known reason."""
+    if anomaly.type == CRASH and anomaly.witness.get("lost_database"):
+        return "make the application reconnect to its database, or have it restarted until that succeeds (`restart: unless-stopped`)"
     if anomaly.type != CRASH or "line" not in anomaly.witness:
         return ""
     return "read the log around that line, fix the configuration or the code, and run again"

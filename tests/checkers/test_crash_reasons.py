@@ -19,6 +19,7 @@ from splitbrain.harness.report.brief_history import build_brief_parts
 from testkit.checkers.histories_availability import SimulatedRun
 
 OUTPUT = tomllib.loads(Path(__file__).with_name("crash_output.toml").read_text())
+SERVERS = tomllib.loads(Path(__file__).with_name("server_crash_output.toml").read_text())
 QUOTED = {
     "c-asan": ("heap-use-after-free", "log.c:8"),
     "c-assert": ("index == last + 1", "log.c:4"),
@@ -60,6 +61,18 @@ def test_the_reason_is_found_between_survived_errors_and_a_dump(name):
 )
 def test_ordinary_lines_are_no_reason(line):
     assert find_crash_line([*HARMLESS, line, *DUMP]) is None
+
+
+@pytest.mark.parametrize("name", SERVERS)
+def test_a_servers_reason_is_quoted_without_its_prefix(name):
+    quote = find_crash_line([*HARMLESS, *HANDLED, *SERVERS[name]["output"].splitlines()]).quote
+    assert SERVERS[name]["quoted"] in quote
+    assert not any(scrap in quote for scrap in ("10:00", "EET", "[39]", "[ERROR]", "[ 77 ]", "\x1b"))
+
+
+@pytest.mark.parametrize("names", [("kafka-startup", "kafka-startup-2"), ("es-boot", "es-boot-2"), ("banner", "banner-2")])
+def test_bugs_below_the_same_words_have_different_signatures(names):
+    assert len({find_crash_line(SERVERS[name]["output"].splitlines()).signature for name in names}) == 2
 
 
 def test_different_bugs_have_different_signatures():
@@ -126,7 +139,9 @@ def test_a_frequent_crash_does_not_hide_a_rare_one(tmp_path):
     ],
 )
 def test_a_line_is_the_reason_only_if_it_can_have_ended_that_process(tmp_path, logged_at, name, exited_at, code, is_reason):
-    (anomaly,) = check(tmp_path, [(logged_at, OUTPUT[name])], [exited_at], code).anomalies
+    anomalies = check(tmp_path, [(logged_at, OUTPUT[name])], [exited_at], code).anomalies
+    (anomaly,) = [each for each in anomalies if each.witness["code"] == code]
+    assert len(anomalies) == (2 if name == "go-panic" else 1)  # another process's panic is a crash of its own
     assert ("line" in anomaly.witness, anomaly.message.endswith("bye")) == (is_reason, not is_reason)
 
 

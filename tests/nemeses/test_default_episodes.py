@@ -86,7 +86,8 @@ def test_a_search_has_the_hooks_and_streams(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("fault", "code", "valid"), [("membership", -11, False), ("membership", 139, False), ("membership", 1, True), ("command", -11, True)]
+    ("fault", "code", "valid"),
+    [("membership", -11, False), ("membership", 139, False), ("membership", 1, True), ("command", -11, False), ("command", 1, True)],
 )
 def test_a_leaving_node_may_exit_but_not_with_a_segmentation_fault(fault, code, valid):
     ops = [Op(index, index, "nemesis:0", type_, fault, {"nodes": ["n1"]}) for index, type_ in enumerate((INVOKE, OK))]

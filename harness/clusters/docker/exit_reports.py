@@ -6,6 +6,7 @@ import threading
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from splitbrain.harness.core.crash_codes import ABORT_CODES, TRAP_CODES
 from splitbrain.harness.core.protocols.cluster import Emit
 
 
@@ -31,9 +32,9 @@ class ExitReports:
             self._deferred = self._deferred or []
 
     def release(self, explained: Collection[str]) -> None:
-        """Emit the deferred reports, except about the `explained` nodes."""
+        """Emit the deferred reports, except about the `explained` nodes. That a container was replaced explains no crash."""
         with self._lock:
             deferred, self._deferred = self._deferred or [], None
             for kind, fields in deferred:
-                if fields["node"] not in explained:
+                if fields["node"] not in explained or fields.get("code") in (*ABORT_CODES, *TRAP_CODES):
                     self._emit(kind, fields)

@@ -79,6 +79,18 @@ def classify_exit(
     return ExitEvent("unexpected-exit", f"{node.name} exited unexpectedly with code {code}{last_output}")
 
 
+def inspect_exit(engine: Engine, container: str) -> dict[str, int | bool]:
+    """Return the fields of an exit's event that say when the container ended, and whether its restart policy starts it again."""
+    try:
+        inspection = engine.api.inspect_container(container)
+        state = inspection["State"]
+        ended_s = engine.to_local_time(state.get("FinishedAt"))
+    except (APIError, requests.RequestException):
+        return {}
+    has_restarted = state.get("Running") and inspection.get("RestartCount")  # any other start resets the count
+    return {"ended_wall_ns": round(ended_s * 1e9), "restarts": bool(state.get("Restarting") or has_restarted)}
+
+
 def _is_finished_job(engine: Engine, name: str) -> bool:
     """Return True if the container is a finished job. The Engine's exit event may arrive just before its list is updated."""
     deadline = time.monotonic() + scale_limit(STATE_UPDATE_TIMEOUT_S)

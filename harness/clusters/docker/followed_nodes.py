@@ -11,7 +11,7 @@ from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker.copies.editor import CopyEditor
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.exit_reports import ExitReports
-from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit
+from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit, inspect_exit
 from splitbrain.harness.clusters.docker.lasting_changes import Baseline
 from splitbrain.harness.clusters.docker.project_health import ProjectHealth
 from splitbrain.harness.clusters.docker.roster import ChangingCluster, Roster
@@ -120,7 +120,8 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
             self._connected_engine, self._other_runs, self._node(node), code, last_output, unused, bool(self.spec.target.ports)
         )
         self.finished |= {node} if exit_event.finished else set()
-        self._exit_reports.report(exit_event.kind, {"node": node, "code": code, "says": exit_event.says})
+        ending = inspect_exit(self._connected_engine, self._containers.container(self._node(node)))
+        self._exit_reports.report(exit_event.kind, {"node": node, "code": code, "says": exit_event.says, **ending})
 
     def _emit_exit(self, kind: str, fields: Mapping[str, Any]) -> None:
         if kind == "exit-apart" and self._health is not None:  # no checker reports these

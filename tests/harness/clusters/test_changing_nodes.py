@@ -88,6 +88,16 @@ def test_a_command_explains_only_the_exits_of_the_nodes_that_it_changed():
     assert seen == ["n2", "n1"]
 
 
+def test_a_command_explains_no_crash_of_a_node_that_it_changed():
+    seen = []
+    reports = ExitReports(lambda kind, fields: seen.append(fields["code"]))
+    reports.defer()
+    for code in (0, 134, 137, 139, 143):
+        reports.report("unexpected-exit", {"node": "n1", "code": code})
+    reports.release(["n1"])
+    assert seen == [134, 139]
+
+
 def test_another_image_brings_its_own_defaults():
     defaults = {"Env": ["VERSION=1", "MODE=a"], "Cmd": ["old"], "Entrypoint": ["init"], "User": "db"}
     successor = Successor({**defaults, "Env": [*defaults["Env"], "PEER=b"]}, {})

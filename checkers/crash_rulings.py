@@ -1,0 +1,116 @@
+"""Decides for each end of a process whether it is a finding, a note, or the run's own doing.
+
+A careful service stops while its disk is dead or full, or after its files were damaged. One that outlasted a full disk or a resource limit
+may have begun to stop, and gets 2 s to finish. A node that leaves the cluster, or that a fault or a command stops, may exit, but not with a
+segmentation fault or the like. Some systems stop by an abort or a panic, so that is only stated.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterator, Sequence
+from enum import Enum, auto
+
+from splitbrain.checkers.crash_scene import NOTICING_NS, CrashScene
+from splitbrain.checkers.crash_signs import Death
+from splitbrain.checkers.process_ends import BURST_NS, SECOND, Event, ProcessEnd
+
+STOPPING_NS = 2 * SECOND
+
+
+class Ruling(Enum):
+    """What the end of a process means for the verdict."""
+
+    FINDING = auto()
+    UNRESTARTED = auto()  # also a finding: an application lost its database, and did not come back by itself
+    RESTARTED = auto()  # it did come back
+    LEAVING = auto()  # during a change of membership
+    STOPPING = auto()  # during a command, or while a fault was ending the process
+    UNCONFIRMED = auto()  # some process of the node ended, which may not be its server
+    NOTHING = auto()  # a fault caused it, no process is known to have ended, or it is too early to tell
+
+
+FINDINGS = (Ruling.FINDING, Ruling.UNRESTARTED)
+_ORDERLY_FAULTS = {"membership": Ruling.LEAVING, "command": Ruling.STOPPING}
+
+
+def rule_on_ends(ends: Sequence[ProcessEnd], scene: CrashScene) -> Iterator[tuple[ProcessEnd, Ruling]]:
+    """Yield each end with its ruling."""
+    if not ends:
+        return
+    orderly = {str(fault.invoked): _ORDERLY_FAULTS[fault.kind] for fault in scene.faults if fault.kind in _ORDERLY_FAULTS}
+    for end, tokens in _pair_with_allowances(ends, scene.events):
+        yield end, _rule(end, {orderly.get(token, Ruling.NOTHING) for token in tokens}, scene)
+
+
+def _rule(end: ProcessEnd, allowed: set[Ruling], scene: CrashScene) -> Ruling:
+    """`allowed` has the ruling that each fault asks for, of those under which the node may exit."""
+    if Ruling.NOTHING in allowed:
+        return Ruling.NOTHING
+    if end.death is not Death.TRAPPED and (allowed or _is_being_ended(end, scene)):
+        if end.signs and end.death is not Death.ABORTED:
+            return Ruling.NOTHING
+        return Ruling.LEAVING if Ruling.LEAVING in allowed else Ruling.STOPPING
+    if end.death in (Death.POSSIBLE, Death.UNNAMED) and not scene.has_dropped_clients(end.node, end.time):
+        return Ruling.UNCONFIRMED if end.death is Death.UNNAMED else Ruling.NOTHING
+    if end.node in scene.application_nodes:
+        return _rule_on_application(end, scene)
+    return Ruling.FINDING
+
+
+def _is_being_ended(end: ProcessEnd, scene: CrashScene) -> bool:
+    """A fault ends a node's processes one after the other, so a parent may still log the death of its child."""
+    if not end.signs:  # the cluster does not report the exits that it has caused
+        return False
+    for fault in scene.list_endings(end.node):
+        injected, lifted = fault.certain
+        has_failed = not fault.in_place and injected > fault.start  # otherwise it is in place, or still being injected
+        until = injected if has_failed else lifted
+        delay_ns = 0 if end.death is Death.ABORTED else BURST_NS  # the next process has no excuse for an abort
+        if fault.start <= end.time and (until is None or end.time <= until + delay_ns):
+            return True
+    return False
+
+
+def _rule_on_application(end: ProcessEnd, scene: CrashScene) -> Ruling:
+    if not scene.was_database_down(end.time):
+        lacks_probes = scene.is_unfinished and scene.events[-1]["time"] < end.time + NOTICING_NS  # they are stored in batches
+        return Ruling.NOTHING if end.may_restart and lacks_probes else Ruling.FINDING
+    if not end.may_restart:
+        return Ruling.UNRESTARTED if "restarts" in end.event else Ruling.FINDING  # not every cluster records restarts
+    if scene.has_served(end.node, end.time + BURST_NS):  # the old process's last answers may arrive after its end
+        return Ruling.RESTARTED
+    return Ruling.NOTHING if scene.is_unfinished else Ruling.UNRESTARTED
+
+
+def _pair_with_allowances(ends: Sequence[ProcessEnd], events: Sequence[Event]) -> Iterator[tuple[ProcessEnd, set[str]]]:
+    """Yield each end with the ids of the faults under which its node may exit."""
+    allowances: dict[str, Event] = {}  # by fault id
+    stopping: dict[str, tuple[str, int]] = {}  # node -> a fault id, and until when it may still exit from an error that the fault caused
+    for entry in _interleave(ends, events):
+        if isinstance(entry, ProcessEnd):
+            tokens = {token for token, allowance in allowances.items() if entry.node in allowance["nodes"]}
+            token, until = stopping.get(entry.node, ("", -1))
+            if entry.time <= until:
+                tokens.add(token)
+            if not entry.signs:  # the next process has not met the fault
+                stopping.pop(entry.node, None)
+            yield entry, tokens
+        elif entry.get("event") == "may-exit":
+            allowances[entry["token"]] = entry
+        elif entry.get("event") == "may-exit-no-more" and not allowances.get(entry["token"], {}).get("for_good"):
+            allowances.pop(entry["token"], None)
+            for node in entry.get("running", ()):
+                stopping[node] = entry["token"], entry["time"] + STOPPING_NS
+
+
+def _interleave(ends: Sequence[ProcessEnd], events: Sequence[Event]) -> Iterator[ProcessEnd | Event]:
+    """Put the ends among the other events. An exit that has no time of its own keeps the place of its event."""
+    in_place = {id(end.event): end for end in ends if end.time == end.event.get("time")}
+    dated = [end for end in ends if id(end.event) not in in_place]
+    entries: list[ProcessEnd | Event] = [in_place.get(id(event), event) for event in events]
+    yield from heapq.merge(entries, dated, key=_get_time)
+
+
+def _get_time(entry: ProcessEnd | Event) -> int:
+    return entry.time if isinstance(entry, ProcessEnd) else int(entry.get("time", 0))

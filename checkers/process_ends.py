@@ -1,0 +1,139 @@
+"""Lists the ends of processes that a run did not ask for: the exits that its cluster reported, and the crashes that only a log shows."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from itertools import islice
+from typing import Any, NamedTuple
+
+from splitbrain.checkers.crash_signs import Death, Sign, find_signs
+from splitbrain.harness.core.behind import list_application_nodes
+from splitbrain.harness.core.crash_codes import ABORT_CODES, SIGKILL_CODES, TRAP_CODES
+from splitbrain.harness.core.util.node_labels import find_nodes_event
+from splitbrain.harness.store.logs import DAY_NS, ServiceLines
+
+CRASH = "unexpected-exit"
+SECOND = 1_000_000_000
+RECENT_NS, MAX_AGE_NS = 5 * SECOND, 60 * SECOND  # between a reason and its exit: usually, and if a core file is written
+BURST_NS = SECOND // 2  # within which several processes report one crash
+ORDER_NS = 10 * SECOND  # within which a manager kills what it has said it would end
+MAX_SIGNS = 10_000  # of one node
+SETUP_PHASES, TEARDOWN_PHASES = ("cluster-up", "target-up"), ("kept", "down", "end")
+Event = Mapping[str, Any]
+Interference = Callable[[str, int, int], bool]  # whether a fault that may end a node's process began between two times
+
+
+class ProcessEnd(NamedTuple):
+    """An exit with its `event`, or a crash inside a surviving node with its `signs`. `time` is when the process ended."""
+
+    node: str
+    time: int
+    event: Event
+    signs: Sequence[Sign] = ()
+
+    @property
+    def may_restart(self) -> bool:
+        """Whether a restart policy, or a parent that lives on, can start the process again."""
+        return bool(self.signs or self.event.get("restarts"))
+
+    @property
+    def death(self) -> Death | None:
+        """How the process ended, or None for an ordinary exit code."""
+        if self.signs:
+            return max(sign.form.death for sign in self.signs)
+        deaths = ((TRAP_CODES, Death.TRAPPED), (ABORT_CODES, Death.ABORTED), (SIGKILL_CODES, Death.KILLED))
+        return next((death for codes, death in deaths if self.event.get("code") in codes), None)
+
+
+def read_signs(logs: ServiceLines | None, events: Sequence[Event], since: int = 0) -> dict[str, list[Sign]]:
+    """Return the signs of each node under test, from the beginning of the load until the teardown. Earlier lines may be of any age."""
+    phases = [event for event in events if event.get("event") == "phase"]
+    begin = next((event["time"] for event in phases if event["phase"] not in SETUP_PHASES), None)
+    if logs is None or begin is None:
+        return {}
+    end = next((event["time"] for event in phases if event["phase"] in TEARDOWN_PHASES), DAY_NS)
+    signs = {}
+    for node in _list_tested_nodes(events):
+        with suppress(OSError):
+            signs[node] = list(islice(find_signs(logs.read_node(node, max(begin, since), end)), MAX_SIGNS))
+    return signs
+
+
+def _list_tested_nodes(events: Sequence[Event]) -> list[str]:
+    """Return the nodes whose exit would be a finding."""
+    unused = {node for event in events if event.get("event") == "apart" for node in event.get("nodes", ())}
+    unused.difference_update(list_application_nodes(events))
+    return [node for node in find_nodes_event(events).get("nodes", ()) if node not in unused]
+
+
+def list_process_ends(events: Sequence[Event], signs: Mapping[str, Sequence[Sign]], has_interfered: Interference) -> list[ProcessEnd]:
+    """Return the ends in order of time. A crash that is both logged and followed by an exit is listed once, as the exit."""
+    start = next((event for event in events if event.get("event") == "start"), {})
+    exits = [
+        ProcessEnd(str(event.get("node")), _date_exit(event, start), event)
+        for event in events
+        if event.get("event") in (CRASH, "exit-by-others")
+    ]
+    ends = [end for end in exits if end.event["event"] == CRASH]
+    for node, node_signs in signs.items():
+        groups = _drop_exited(_group_signs(node_signs), [end for end in exits if end.node == node], has_interfered)
+        ends += [ProcessEnd(node, group[0].line.time, {}, group) for group in groups]
+    return sorted(ends, key=lambda end: end.time)
+
+
+def _date_exit(event: Event, start: Event) -> int:
+    """Return when the process ended. On a busy machine, that is long before the exit is reported."""
+    ended, started = event.get("ended_wall_ns"), start.get("wall_ns")
+    if not isinstance(ended, int) or not isinstance(started, int) or ended < started:
+        return int(event["time"])
+    return int(min(event["time"], start["time"] + ended - started))
+
+
+def _group_signs(signs: Iterable[Sign]) -> list[list[Sign]]:
+    """Return the signs of each crash, without the kills that a manager has announced."""
+    groups: list[list[Sign]] = []
+    ordered_until = -1
+    for sign in signs:
+        if sign.form.death is Death.ORDERED:
+            ordered_until = sign.line.time + ORDER_NS
+        elif sign.form.death <= Death.KILLED and sign.line.time <= ordered_until:
+            continue
+        elif groups and _is_same_crash(groups[-1], sign):
+            groups[-1].append(sign)
+        else:
+            groups.append([sign])
+    return groups
+
+
+def _is_same_crash(group: Sequence[Sign], sign: Sign) -> bool:
+    """A process reports its crash, and its parent does so when the dump is written."""
+    last = group[-1]
+    if last.form.is_from_parent and not sign.form.is_from_parent:
+        return False
+    if sign.form.is_from_parent and not last.form.is_from_parent:
+        return sign.line.time - last.line.time <= _get_dying_ns(last)
+    return sign.line.time - group[0].line.time <= BURST_NS
+
+
+def _get_dying_ns(sign: Sign) -> int:
+    """Return how long after a sign the end of the same process may be seen."""
+    may_write_core = not sign.form.is_from_parent and sign.form.death >= Death.ABORTED
+    return MAX_AGE_NS if may_write_core else RECENT_NS
+
+
+def _leads_to(sign: Sign, end: ProcessEnd, has_interfered: Interference) -> bool:
+    return end.time - sign.line.time <= _get_dying_ns(sign) and not has_interfered(end.node, sign.line.time, end.time)
+
+
+def _drop_exited(groups: Sequence[list[Sign]], exits: Iterable[ProcessEnd], has_interfered: Interference) -> list[list[Sign]]:
+    """Leave out the crash that led to each exit."""
+    exited = set()
+    for end in exits:
+        index = bisect_right(groups, end.event["time"], key=lambda group: group[0].line.time) - 1
+        if index >= 0 and index not in exited and _leads_to(groups[index][-1], end, has_interfered):
+            exited.add(index)
+        elif index + 1 < len(groups) and groups[index + 1][0].line.time - end.event["time"] <= BURST_NS:  # its lines came late
+            exited.add(index + 1)
+    return [group for index, group in enumerate(groups) if index not in exited]
