@@ -81,6 +81,7 @@ def summarize_outages(service: Service, group: Group) -> Outage | None:
         keys=[service.requests.name_key(key) for key in longest.keys[:MAX_NAMED_KEYS]],
         error=service.requests.find_commonest_error(longest.unserved),
         others_s=to_seconds(total - longest.length),
+        others_at_s=[(to_seconds(each.gap.start), to_seconds(each.gap.end)) for each in outages if each is not longest and not each.keys],
     )
 
 

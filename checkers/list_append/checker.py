@@ -16,7 +16,7 @@ from splitbrain.checkers import signatures
 from splitbrain.checkers.list_append.dependencies import TOO_MANY_PAIRS_REASON, Edges, has_too_many_pairs, infer_dependencies
 from splitbrain.checkers.list_append.erasure import erase_lost_txns
 from splitbrain.checkers.list_append.explanation import explain_cycle, explain_finding
-from splitbrain.checkers.list_append.final_state import count_lost_appends
+from splitbrain.checkers.list_append.final_state import account_for_appends
 from splitbrain.checkers.list_append.phenomena import find_phenomena
 from splitbrain.checkers.list_append.unordered import SNAPSHOT_MODELS, decide_snapshot_models, find_ties
 from splitbrain.checkers.list_append.unordered_explanation import explain_refutation
@@ -76,8 +76,7 @@ class ListAppend:
         transactions for the other types.
         """
         verdict = self._check_history(history, context)
-        verdict.at_end = count_lost_appends(history, context)
-        return verdict
+        return account_for_appends(verdict, history, context, self.overwrites)
 
     def erase_lost_writes(self, history: History, context: CheckContext, may_vanish: Callable[[Op], bool]) -> list[Op]:
         """Return the ops to replace, so that the lost transactions never happened."""

@@ -28,6 +28,8 @@ class _Txn(NamedTuple):
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """Return whether the quoted ops are in the history and demonstrate the anomaly. Each edge takes a pass over the history."""
     txns = {txn.call: txn for txn in _read_txns(history)}
+    if anomaly.type == "lost-write":
+        return _verify_loss(anomaly, txns)
     txns_by_name = {quoted["name"]: txns.get(quoted["ops"][0]) for quoted in anomaly.witness["txns"]}
     quoted_txns = [txn for txn in txns_by_name.values() if txn is not None]
     if len(quoted_txns) < len(txns_by_name) or any(
@@ -41,6 +43,18 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         return _verify_phenomenon(anomaly, quoted_txns, list(txns.values()))
     confirmed = all(_verify_edge(edge, txns_by_name[edge["from"]], txns_by_name[edge["to"]], list(txns.values())) for edge in edges)
     return is_simple_cycle(edges) and confirmed and classify_cycle(edges) == anomaly.type
+
+
+def _verify_loss(anomaly: Anomaly, txns: dict[int, _Txn]) -> bool:
+    """Return whether the quoted reads began after the append was acknowledged, and lack its element."""
+    writer, element = txns[anomaly.witness["append"]], anomaly.witness["element"]
+    if writer.outcome != "ok" or writer.ret is None or not contains_value(_appends(writer, anomaly.key), element):
+        return False
+    for reader in (txns[call] for call in anomaly.witness["reads"]):
+        lists = [value or [] for f, key, value in reader.mops if f == "r" and is_same_value(key, anomaly.key)]
+        if reader.outcome != "ok" or reader.call < writer.ret or not lists or contains_value(lists[-1], element):
+            return False
+    return bool(anomaly.witness["reads"])
 
 
 def _verify_refutation(anomaly: Anomaly, txns_by_name: dict[str, _Txn | None], txns: list[_Txn]) -> bool:

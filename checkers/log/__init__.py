@@ -10,7 +10,7 @@ have gaps (transaction markers), so positions are ranks among the occupied offse
 
 The verdict is unknown if a value was sent twice to a key, if no successful poll returned a value, or if acknowledged values were never
 polled and no consumer of the key is known to have reached the end. The option final=true says that the history ends with polls of
-everything.
+everything, as a run does. An acknowledged value that those lack is lost, whoever polled it earlier.
 
 G1a and G1c rule out the same models as for transactions; all other anomalies violate the log itself. int-send-skip, G0 and cycles that need
 the log's order (ww) are reported but allowed, because the sends of transactions interleave. With `subscribe`, positions may change, so

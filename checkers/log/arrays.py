@@ -17,11 +17,14 @@ from splitbrain.checkers.act_arrays import Ints, Mask, count, find_greatest_befo
 from splitbrain.checkers.findings import MAX_REPORTED, Findings
 from splitbrain.checkers.log import rules
 from splitbrain.checkers.log.explanation import explain_finding
+from splitbrain.checkers.log.final_arrays import describe_messages, read_final_arrays
+from splitbrain.checkers.log.final_state import LogAccount, find_final_start
 from splitbrain.checkers.log.logs import Logs
 from splitbrain.checkers.log.messages import ENTRY_BITS, Irregular, Messages, read_messages, require
 from splitbrain.checkers.log.ops import read_log_ops
 from splitbrain.checkers.log.progress import QUANTILES, SAMPLES
 from splitbrain.checkers.transactions.txns import NEVER, to_hashable
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.arrays.codes import MISSING
 from splitbrain.harness.history.history import History
@@ -66,7 +69,7 @@ class _Slots:
         return explain_finding(rules.Finding(type_, key, quoted_ops, tuple(values), (offsets[0],) * (type_ == rules.INCONSISTENT)), logs)
 
 
-def check_on_arrays(history: History, findings: Findings, final: bool) -> Verdict | None:
+def check_on_arrays(history: History, context: CheckContext, findings: Findings, final: bool) -> Verdict | None:
     """Return the verdict, or None if the arrays do not decide it."""
     if (messages := read_messages(history)) is None or not len(messages.groups):
         return None
@@ -77,13 +80,21 @@ def check_on_arrays(history: History, findings: Findings, final: bool) -> Verdic
     blinds = assigns | (acts.named("poll") & ~acts.ok)[by_process]
     assignment, stretch = np.empty_like(by_process), np.empty_like(by_process)
     assignment[by_process], stretch[by_process] = find_run_starts(assigns), find_run_starts(blinds)
+    fates = LogAccount(history, context)
     try:
+        require(not fates.account.has_conflicts)
         _require_no_cycles(slots)
         lost = _report_lost(slots, findings, may_have_skipped=bool((assignment != stretch)[messages.groups[:, 0]].any()))
         unseen = np.flatnonzero(slots.acked & (messages.polls == 0) & ~lost)
+        if (start_ns := find_final_start(context, final)) is not None:
+            passed = {(key, value) for key, value, _ in describe_messages(messages, np.flatnonzero(lost))}
+            fates.settle(read_final_arrays(messages, history, start_ns), passed)
+            is_explained = [(key, value) in fates.explained for key, value, _ in describe_messages(messages, unseen)]
+            unseen = unseen[~np.array(is_explained, np.bool_)]
         require(final or not len(unseen))
     except Irregular:
         return None
+    fates.report(findings)
     slots.report(findings, rules.UNSEEN, messages.send[unseen, None], unseen[:, None], len(unseen))
     crowded = np.flatnonzero(slots.sizes > 1)
     sharing = [slots.placed[slots.starts[slot] :][: slots.sizes[slot]] for slot in crowded[:MAX_REPORTED]]
@@ -99,7 +110,7 @@ def check_on_arrays(history: History, findings: Findings, final: bool) -> Verdic
         "unseen_over_time": _sample_unseen(slots),
         "consumed": {str(times): values for times, values in enumerate(consumed) if values},
     }
-    return findings.verdict(facts | _measure_lags(slots, by_process, assignment))
+    return fates.account.close(findings.verdict(facts | _measure_lags(slots, by_process, assignment)))
 
 
 def select_excerpt(history: History, anomalies: Sequence[Anomaly]) -> History | None:
@@ -112,8 +123,9 @@ def select_excerpt(history: History, anomalies: Sequence[Anomaly]) -> History | 
         if "ops" not in witness:
             return None
         chosen.append(quoted := np.searchsorted(acts.call, witness["ops"]))
-        if anomaly.type in (rules.POLL_SKIP, rules.POLL_BACK, rules.SEND_BACK):
-            chosen.append(quoted[0] + np.flatnonzero(acts.process[quoted[0] : quoted[-1]] == acts.process[quoted[0]]))
+        if anomaly.type in (rules.POLL_SKIP, rules.POLL_BACK, rules.SEND_BACK) or witness.get("final"):
+            first, last = quoted[-2:]
+            chosen.append(first + np.flatnonzero(acts.process[first:last] == acts.process[first]))
         of_key = np.flatnonzero(messages.key == np.argmax(messages.keys == encode(witness["key"])))
         named = of_key[np.isin(messages.value[of_key], [encode(value) for value in witness["values"]])]
         later = of_key[messages.offset[of_key] > messages.offset[named].min()]

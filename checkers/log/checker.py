@@ -1,19 +1,23 @@
 """The entry point of the log checker; the package docstring describes what it decides.
 
-It combines the anomalies without cycles (rules.py), the values that were never polled and the consumer metrics (progress.py), and the
-cycles (cycles.py).
+It combines the anomalies without cycles (rules.py), what the final polls lack (final_state.py), the values that were never polled and the
+consumer metrics (progress.py), and the cycles (cycles.py).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import ClassVar
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.findings import Findings, find_models_ruled_out, unknown_without_real_time
 from splitbrain.checkers.log.cycles import find_log_cycles, infer_dependencies
+from splitbrain.checkers.log.erasure import erase_records, find_vanished
+from splitbrain.checkers.log.expiry import Expiry
 from splitbrain.checkers.log.explanation import explain_cycle, explain_finding
+from splitbrain.checkers.log.final_polls import FinalPolls, read_final_polls
+from splitbrain.checkers.log.final_state import LogAccount, find_final_start
 from splitbrain.checkers.log.logs import KeyValue, Logs
 from splitbrain.checkers.log.ops import read_log_ops
 from splitbrain.checkers.log.progress import collect_findings, consumer_metrics
@@ -39,7 +43,7 @@ from splitbrain.checkers.transactions.cycles import CYCLE_TYPES
 from splitbrain.checkers.transactions.edges import WW
 from splitbrain.checkers.transactions.txns import format_value
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
-from splitbrain.harness.core.op import FAIL
+from splitbrain.harness.core.op import FAIL, Op
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
@@ -56,15 +60,23 @@ class Log:
     name: ClassVar[str] = "log"
     signature = signatures.LOG
     options: ClassVar[dict[str, Option]] = {
-        "final": Option(False, "the history ends by polling everything, so a value that was never polled is an anomaly"),
+        "final": Option(False, "the history ends by polling everything, so a value that those polls lack is an anomaly"),
         "rewinds": Option(True, "an aborted transaction puts its consumer back where it was"),
+        "retention": Option(False, "the log may delete its oldest records, so a missing beginning is no loss"),
+        "compaction": Option(False, "the log may delete any record but its last, so only a missing end is a loss"),
     }
 
     demands: ClassVar[tuple[str, ...]] = ("final",)
 
-    def __init__(self, final: bool = options["final"].default, rewinds: bool = options["rewinds"].default) -> None:
-        validate_options(Log.options, final=final, rewinds=rewinds)
-        self.final, self.rewinds = final, rewinds
+    def __init__(
+        self,
+        final: bool = options["final"].default,
+        rewinds: bool = options["rewinds"].default,
+        retention: bool = options["retention"].default,
+        compaction: bool = options["compaction"].default,
+    ) -> None:
+        validate_options(Log.options, final=final, rewinds=rewinds, retention=retention, compaction=compaction)
+        self.final, self.rewinds, self.retention, self.compaction = final, rewinds, retention, compaction
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield the option under which a consumer may go on after an aborted transaction, if that might explain a skip."""
@@ -88,17 +100,19 @@ class Log:
         """
         if (verdict := unknown_without_real_time(history)) is not None:
             return verdict
-        if history.table is not None:
+        if history.table is not None and not self.retention and not self.compaction:
             from splitbrain.checkers.log.arrays import check_on_arrays
 
-            if (verdict := check_on_arrays(history, Findings(context.expected, SEVERITY), self.final)) is not None:
+            if (verdict := check_on_arrays(history, context, Findings(context.expected, SEVERITY), self.final)) is not None:
                 return verdict
         logs = Logs(read_log_ops(history))
-        log_findings, unseen_values = collect_findings(logs, self.final, context.unfinished, self.rewinds)
+        fates = LogAccount(history, context)
+        log_findings, unseen_values = self._settle(logs, self._read_final_polls(logs, history, context), fates, context)
         findings = Findings(context.expected, SEVERITY)
         for finding in log_findings:
             models = find_models_ruled_out(finding.type) if finding.type in (G1A, GARBAGE) else ()
             findings.add(finding.type, models, partial(explain_finding, finding, logs), always=True, allowed=finding.allowed)
+        fates.report(findings)
         _add_cycles(logs, findings)
         facts = {
             "ops": len(logs.ops),
@@ -107,7 +121,29 @@ class Log:
             "acknowledged": sum(any(sender.ok for sender in senders) for senders in logs.senders.values()),
             **consumer_metrics(logs, unseen_values),
         }
-        return findings.verdict(facts, _unknown_reason(logs, unseen_values, log_findings))
+        return fates.account.close(findings.verdict(facts, _unknown_reason(logs, unseen_values, log_findings)))
+
+    def erase_lost_writes(self, history: History, context: CheckContext, may_vanish: Callable[[Op], bool]) -> list[Op]:
+        """Return the ops to replace, so that the lost records were never sent."""
+        logs, fates = Logs(read_log_ops(history)), LogAccount(history, context)
+        polls = self._read_final_polls(logs, history, context)
+        self._settle(logs, polls, fates, context)
+        return list(erase_records(history, logs, fates.lost | find_vanished(history, logs, polls.passes, may_vanish)))
+
+    def _read_final_polls(self, logs: Logs, history: History, context: CheckContext) -> FinalPolls:
+        start_ns = find_final_start(context, self.final)
+        return FinalPolls([], {}) if start_ns is None else read_final_polls(logs, history, start_ns)
+
+    def _settle(self, logs: Logs, polls: FinalPolls, fates: LogAccount, context: CheckContext) -> tuple[list[Finding], list[KeyValue]]:
+        """Decide the fates of the records. Return the other findings without a cycle, and the unseen values that remain unexplained."""
+        findings, unseen_values = collect_findings(logs, self.final, context.unfinished, self.rewinds)
+        expired: set[KeyValue] = set()
+        if self.retention or self.compaction:
+            expiry = Expiry(logs, polls.passes, self.retention, self.compaction)
+            findings, expired = [finding for finding in findings if not expiry.excuses(finding)], expiry.records
+        fates.settle(polls, {(finding.key, finding.values[0]) for finding in findings if finding.type == LOST}, expired)
+        findings = [finding for finding in findings if finding.type != UNSEEN or (finding.key, finding.values[0]) not in fates.explained]
+        return findings, [record for record in unseen_values if record not in fates.explained]
 
 
 def _may_have_moved(history: History, anomaly: Anomaly) -> bool:

@@ -41,6 +41,9 @@ class Messages:
     polls                     how many polls returned it
     first_place               the place (see ENTRY_BITS) at which it was first polled, or NEVER
     first_end, first_time     the earliest position and time at which such a poll completed, or NEVER
+    last_end                  the latest such position, or -1
+    last_send                 the last position at which a send began or was acknowledged
+    late_poll, late_message   for each entry of the polls that began after that: its poll's number, and its message
     groups                    rows (poll's number, first message, last message), in the order of the polls and their keys
     jumps                     rows (poll's number, message, next message) within a group, unless their offsets are consecutive
     """
@@ -58,8 +61,10 @@ class Messages:
         require(len(self.send) > 0 and self._messages.is_distinct)
         self.polls = np.zeros(len(self.send), np.int64)
         self.first_place, self.first_end, self.first_time = (np.full(len(self.send), NEVER) for _ in range(3))
+        self.last_end = np.full(len(self.send), -1)
+        self.last_send = int(np.where(acts.ok[self.send], acts.done[self.send], acts.call[self.send]).max())
         summaries = acts.map_batches(self._read_polls, np.flatnonzero(acts.named("poll")))
-        self.groups, self.jumps = map(np.concatenate, zip(*summaries, strict=True))
+        self.groups, self.jumps, self.late_poll, self.late_message = map(np.concatenate, zip(*summaries, strict=True))
         require((self.polls == 0) | ~acts.failed[self.send])
 
     def _check_ext(self, batch: Ints) -> None:
@@ -92,8 +97,8 @@ class Messages:
         require(is_string(key) & is_scalar(value) & (matches & (given.lengths == 3) | (given.codes == MISSING)))
         return key, value, offset
 
-    def _read_polls(self, batch: Ints) -> tuple[Ints, Ints]:
-        """Add these polls to the summary of each message, and return their groups and jumps."""
+    def _read_polls(self, batch: Ints) -> tuple[Ints, Ints, Ints, Ints]:
+        """Add these polls to the summary of each message, and return their groups, their jumps and their late entries."""
         acts = self.acts
         given = self._read_micro_ops(batch, "poll", 1)[1]
         require(np.where(acts.ok[batch], (given.lengths == 2) & given.item(1).is_map, given.lengths < 2))
@@ -110,7 +115,8 @@ class Messages:
         # Only after a step back can a poll repeat a message.
         has_repeats = (offset[jumps + 1] <= offset[jumps]).any()
         distinct = np.unique(poll[group] << ENTRY_BITS | message) & (1 << ENTRY_BITS) - 1 if has_repeats else message
-        places, ends = (poll << ENTRY_BITS)[group] | np.arange(len(message)), acts.done[poll][group]
+        # `ufunc.at` is fast only if the types agree.
+        places, ends = (poll << ENTRY_BITS)[group] | np.arange(len(message)), acts.done[poll].astype(np.int64)[group]
         with self._lock:
             if (differs := self.offset[message] != offset).any():  # a poll may show the offset of a send with unknown outcome
                 require(self.offset[message[differs]] == MISSING)
@@ -119,10 +125,13 @@ class Messages:
             np.add.at(self.polls, distinct, 1)
             np.minimum.at(self.first_place, message, places)
             np.minimum.at(self.first_end, message, ends)
+            np.maximum.at(self.last_end, message, ends)
             np.minimum.at(self.first_time, message, acts.table.time[ends])
         last = np.cumsum(sizes)[sizes > 0] - 1
         groups = np.stack((poll[sizes > 0], message[last - sizes[sizes > 0] + 1], message[last]), axis=1)
-        return groups, np.stack((poll[group[jumps]], message[jumps], message[jumps + 1]), axis=1)
+        jump_rows = np.stack((poll[group[jumps]], message[jumps], message[jumps + 1]), axis=1)
+        first_late = sizes[acts.call[poll] <= self.last_send].sum()
+        return groups, jump_rows, poll[group[first_late:]], message[first_late:].copy()
 
 
 @cached_parser

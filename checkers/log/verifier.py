@@ -67,7 +67,28 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         confirmed = all(_verify_edge(edge, log.at(edge["from"]), log.at(edge["to"]), log) for edge in edges)
         return confirmed and is_simple_cycle(edges) and classify_cycle(edges) == anomaly.type
     key, values = canonical_key(witness["key"]), [to_hashable(value) for value in witness["values"]]
+    if witness.get("final"):
+        return anomaly.type == "lost-write" and _verify_final_loss(key, values[0], [log.at(call) for call in witness["ops"]], log)
     return _verify_finding(anomaly.type, key, values, witness["offsets"], [log.at(call) for call in witness["ops"]], log)
+
+
+def _verify_final_loss(key: Hashable, value: Hashable, quoted: list[LogOp], log: _Log) -> bool:
+    """Return whether a consumer polled a key from its beginning, to its end or past an acknowledged value, and nobody got that since."""
+    send, assign, last = quoted
+    if not (send.ok and _did_send(send, key, value) and send.ret < assign.call):
+        return False
+    if not (assign.f == "assign" and assign.ok and assign.seeks and key in assign.keys):
+        return False
+    following = [op for op in log.between(assign.call, last.call + 1) if op.process == assign.process and not op.f.startswith("debug-")]
+    if not following or following[-1] is not last or not all(op.ok and op.f in ("poll", "txn") and not op.blind for op in following):
+        return False
+    if any(op.ok and op.ret > assign.call and _did_poll(op, key, value) for op in log.having(key, value)):
+        return False
+    if last.asks and not last.polls:
+        return True
+    offsets = _offsets_of(key, value, log)
+    reached = [entry.offset for op in following for entry in op.polls if entry.key == key and entry.offset is not None]
+    return bool(offsets) and bool(reached) and max(offsets) <= max(reached)
 
 
 def _verify_finding(type_: str, key: Hashable, values: list[Hashable], offsets: list[int], quoted: list[LogOp], log: _Log) -> bool:

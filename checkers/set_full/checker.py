@@ -27,21 +27,19 @@ from splitbrain.checkers.set_full.explanation import (
     list_violated_models,
     measure_staleness,
 )
-from splitbrain.checkers.set_full.final_state import count_at_end
+from splitbrain.checkers.set_full.final_state import SetAccount
 from splitbrain.checkers.set_full.operations import Read, SetOperations, find_last_reads, sets_by_key, show
 from splitbrain.checkers.set_full.order import find_contradiction
 from splitbrain.checkers.set_full.shards import doubt_unread_shard, list_shard_keys
 from splitbrain.checkers.set_full.sweep import Sweep
 from splitbrain.checkers.set_full.unread import UnreadKeys, UnreadSets, find_refusing_followers, has_series_of_sets
 from splitbrain.harness.check.final_state import ON_SOME_NODES
-from splitbrain.harness.check.loss_windows import find_losses
-from splitbrain.harness.check.losses import Gap
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.doubled_writes import DOUBLES_COUNTED_EVENT
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, AtEnd, Reason, Verdict
+from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, Reason, Verdict
 from splitbrain.harness.history.arrays.shapes import ATOM, OTHER, PAIR
 from splitbrain.harness.history.history import History
 
@@ -97,7 +95,7 @@ class SetFull:
         if (verdict := unknown_without_real_time(history)) is not None:
             return verdict
         findings: list[_KeyFinding] = []
-        at_end, loss_gaps = AtEnd("adds"), list[Gap]()
+        fates = SetAccount(history, context, promises_linearizability(context.expected))
         sets: list[tuple[Hashable, SetOperations, Sweep]] = []
         facts: Counter[str] = Counter()
         outcomes: Counter[str] = Counter()
@@ -105,12 +103,13 @@ class SetFull:
         followers = find_refusing_followers(history, context)
         unread_sets, is_series = UnreadSets(), has_series_of_sets(context)
         undecided: Reason | None = None
-        if history.table is not None and self.mode not in ("set", "keys"):
+        if history.table is not None and self.mode not in ("set", "keys") and not fates.account.has_conflicts:
             from splitbrain.checkers.set_full.keyed import find_sound_sets
 
             if (sound := find_sound_sets(history, context)) is not None:
                 unproved, facts, outcomes = sound.others, sound.totals, Counter(sound.outcomes)
-                at_end.acknowledged, at_end.reads = outcomes["ok"], facts["reads"]
+                fates.add_sound(outcomes["ok"], sound.unread)
+                fates.account.at_end.reads = facts["reads"]
         for key, set_ops in _get_sets(unproved).items():
             final = _select_final_reads(history, set_ops, context)
             if self.mode == "set":
@@ -134,7 +133,7 @@ class SetFull:
             if set_findings and not final and needs_final_reads(context):
                 set_findings, doubt = judge_convergence(sweep, set_findings, context)
                 undecided = undecided or doubt
-            loss_gaps += count_at_end(at_end, history, sweep, final, set_findings, context.nodes)
+            set_findings = fates.settle(key, sweep, final, set_findings)
             findings += [_KeyFinding(key, set_ops, final, finding) for finding in set_findings]
             outcomes.update(set_ops.outcomes)
             facts.update(
@@ -151,13 +150,11 @@ class SetFull:
         if undecided and verdict.valid is not False:
             verdict.valid = "unknown"
             verdict.set_reasons(undecided)
-        at_end.lost = find_losses(loss_gaps, history, context)
-        verdict.at_end = [at_end] if at_end.acknowledged else []
         if self.mode in ("set-full", "keys") and verdict.valid is not False and promises_linearizability(context.expected):
             _check_pairs(verdict, sets)
         if self.mode == "elements" and verdict.valid is True:
             verdict.set_reasons(*verdict.list_reasons(), NO_SNAPSHOTS)
-        return verdict
+        return fates.account.close(verdict)
 
     def erase_lost_writes(self, history: History, context: CheckContext, may_vanish: Callable[[Op], bool]) -> list[Op]:
         """Return the ops to replace, so that the elements that no final read has were never added."""

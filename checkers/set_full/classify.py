@@ -37,6 +37,7 @@ class Finding(NamedTuple):
     first  for a loss that a final read shows, the first read that misses it
     own    for a stale read, the session guarantees that it violates
     kind   for a loss that final reads show: on-no-node, or on-some-nodes if another node's final read has it
+    is_undecided  for a stale read: no later read has the element, but it is not known to be lost
     """
 
     type: str
@@ -48,6 +49,12 @@ class Finding(NamedTuple):
     first: Read | None = None
     own: tuple[SessionViolation, ...] = ()
     kind: str | None = None
+    is_undecided: bool = False
+
+
+def as_undecided(loss: Finding) -> Finding:
+    """Return what is left of a loss if the element may still arrive: a stale read."""
+    return loss._replace(type=STALE, lasts=False, kind=None, is_undecided=True)
 
 
 def classify_elements(set_ops: SetOperations, sweep: Sweep, final: Collection[Read]) -> list[Finding]:

@@ -39,6 +39,8 @@ def build_anomaly(history: History, key: Hashable, set_ops: SetOperations, findi
     if finding.type == LOST:
         witness["final"] = is_final
         witness["nodes"] = sorted({read.node for read in finding.reads if read.node})
+    if finding.is_undecided:
+        witness["undecided"] = True
     if finding.own:
         witness["own"] = [
             {"guarantee": violation.guarantee, "read": violation.read.call, "before": violation.before} for violation in finding.own
@@ -111,9 +113,8 @@ def _format_message(history: History, set_ops: SetOperations, finding: Finding, 
             else "a read that began later did not return it"
         )
         late = f"{measure_staleness(history, finding) / 1e9:.3f} s after it was known to be in the set"
-        return f"{known}, but {misses} ({missing_reads}, {late}); a later read returned it" + "".join(
-            map(_describe_session_violation, finding.own)
-        )
+        fate = "whether it is lost is undecided" if finding.is_undecided else "a later read returned it"
+        return f"{known}, but {misses} ({missing_reads}, {late}); {fate}" + "".join(map(_describe_session_violation, finding.own))
     if is_final:
         named = [f"#{read.call}{read.place}" for read in reads]
         listed = " and ".join([", ".join(named[:-1]), named[-1]] if len(named) > 1 else named)

@@ -26,11 +26,15 @@ MAX_NAMES = 62  # of nodes and operations, so that a set of nodes fits into an i
 
 
 class SoundSets(NamedTuple):
-    """The calls on all other sets, and the sound sets' share of the checker's totals and of the outcomes of adds."""
+    """The calls on all other sets, and the sound sets' share of the checker's totals and of the outcomes of adds.
+
+    `unread` has the acknowledgements of the adds to those sound sets that have no final read.
+    """
 
     others: History
     totals: Counter[str]
     outcomes: dict[str, int]
+    unread: list[int]
 
 
 def find_sound_sets(history: History, context: CheckContext) -> SoundSets | None:
@@ -64,7 +68,8 @@ def find_sound_sets(history: History, context: CheckContext) -> SoundSets | None
     sound = is_sound[key]
     totals = Counter(dict.fromkeys(("known", "seen", "proved"), count(sound & is_seen)))
     totals.update(reads=count(sound & is_read), elements=count(sound & is_add))
-    return SoundSets(keyed.excerpt(~is_sound), totals, acts.count_outcomes(sound & is_add))
+    unread = acts.done[sound & is_add & acts.ok & ~keyed.mark_keys(final)[key]]
+    return SoundSets(keyed.excerpt(~is_sound), totals, acts.count_outcomes(sound & is_add), unread.tolist())
 
 
 def _find_levels(keyed: KeyedActs, adds: Ints, reads: Ints) -> tuple[Ints, Mask] | None:

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Collection, Hashable, Mapping, Sequence
 
 from splitbrain.checkers.exercised import final_start
-from splitbrain.checkers.set_full.classify import LOST, STALE, Finding
+from splitbrain.checkers.set_full.classify import LOST, Finding, as_undecided
 from splitbrain.checkers.set_full.operations import Read, SetOperations, show
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.not_leader import LEADER_READS_EVENT, is_not_leader
@@ -46,7 +46,7 @@ class UnreadKeys:
             self._counts.update(set(self._nodes).difference(excused) - {read.node for read in final})
         if final:
             return findings
-        return [each._replace(type=STALE, lasts=False) if each.type == LOST else each for each in findings]
+        return [as_undecided(each) if each.type == LOST else each for each in findings]
 
     def explain(self) -> str:
         """Return why the run cannot be valid, or "" if every acknowledged key was read on every node."""

@@ -55,7 +55,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     later_reads_with_element = [r for r in reads_with_element if _ret(r) > max((quoted_read.call for quoted_read in quoted), default=0)]
     if anomaly.type == "stale-read":
         sessions_confirmed = all(_contradicts(violation, element, ops, removes) for violation in witness.get("own", ()))
-        return bool(quoted) and all_miss and bool(later_reads_with_element) and sessions_confirmed
+        return bool(quoted) and all_miss and bool(later_reads_with_element or witness.get("undecided")) and sessions_confirmed
     return bool(quoted) and all_miss and (bool(witness["final"]) or not later_reads_with_element)
 
 

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
 from collections import Counter
-from collections.abc import Hashable, Iterator
-from functools import partial
+from collections.abc import Callable, Hashable, Iterator
+from functools import cached_property, partial
 from typing import Any, ClassVar
+
+from msgspec.structs import replace
 
 from splitbrain.checkers import signatures
 from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error
@@ -15,12 +17,14 @@ from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.txns import NEVER, format_value, to_hashable, to_json_value
 from splitbrain.harness.check.final_state import ENQUEUES
+from splitbrain.harness.check.losses import Gap, ReadResult
 from splitbrain.harness.check.parse_cache import cached_parser
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.op import FAIL, INFO
+from splitbrain.harness.check.write_account import MAYBE_TAKEN, NOT_READ, WriteAccount
+from splitbrain.harness.core.op import FAIL, INFO, Op
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.util.formatting import format_count, format_times
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 LOST, PHANTOM, DUPLICATE = "lost-write", "phantom-element", "duplicate-element"
@@ -85,14 +89,24 @@ class Queue:
         enqueues_tried = self.attempts.get(element)
         return sum(taker.ret > enqueues_tried[0].call for taker in self.taken.get(element, ())) if enqueues_tried else 0
 
-    def count_missing(self) -> Counter[Hashable]:
-        """Count, for each element, the copies that were acknowledged before the queue was last found empty and never came out."""
-        moment = self.emptied.call if self.emptied is not None else -1
-        return +Counter({e: self._count_untaken(e, moment) for e in self.acked})
+    @cached_property
+    def remaining(self) -> Counter[Hashable]:
+        """For each element, the acknowledged copies that never came out, whenever they were enqueued."""
+        return +Counter({element: self._count_untaken(element, NEVER) for element in self.acked})
 
-    def count_remaining(self) -> int:
-        """Return how many acknowledged elements never came out, whenever they were enqueued."""
-        return sum(self._count_untaken(e, NEVER) for e in self.acked)
+    @cached_property
+    def missing(self) -> Counter[Hashable]:
+        """Those of them that were acknowledged before the queue was last found empty."""
+        moment = self.emptied.call if self.emptied is not None else -1
+        return +Counter({element: self._count_untaken(element, moment) for element in self.remaining})
+
+    def list_missing(self) -> list[Act]:
+        """Return the enqueues of the missing copies. Of equal elements, the last ones are taken to be missing."""
+        moment = self.emptied.call if self.emptied is not None else -1
+        enqueues: list[Act] = []
+        for element, copies in self.missing.items():
+            enqueues += [act for act in self.attempts[element] if act.ret < moment][-copies:]
+        return enqueues
 
     def _count_untaken(self, element: Hashable, moment: int) -> int:
         """Return how many enqueues of the element that were acknowledged before `moment` were certainly not taken.
@@ -157,11 +171,12 @@ class TotalQueue:
         sample = take_sample("total_queue", history)
         facts = Counter(sample.facts)
         unknown_reasons = []
+        account = WriteAccount(ENQUEUES, history, context)
         for key, acts in acts_by_key(sample.history).items():
             queue = Queue(acts)
             facts.update(_count_elements(queue, acts))
             self._check_taken(key, queue, findings)
-            if (why := _check_missing(key, queue, findings)) is not None:
+            if (why := _settle(key, queue, findings, account)) is not None:
                 unknown_reasons.append(format_key_prefix(key) + why)
         names = ("attempted", "acknowledged", "dequeued", "lost", "unexpected", "duplicated", "recovered")
         facts.update(lost=findings.counts[LOST], unexpected=findings.counts[PHANTOM], duplicated=findings.counts[DUPLICATE])
@@ -169,8 +184,13 @@ class TotalQueue:
         if not facts["acknowledged"] and not facts["dequeued"]:
             reason = "no enqueue was acknowledged, and nothing was dequeued"
         verdict = findings.verdict({name: facts[name] for name in names}, reason, _describe_duplicates(facts["duplicated"], context))
-        verdict.at_end = [AtEnd(ENQUEUES, facts["acknowledged"], facts["lost"])] if facts["acknowledged"] else []
-        return verdict
+        account.add_present(facts["acknowledged"] - account.at_end.acknowledged)
+        return account.close(verdict)
+
+    def erase_lost_writes(self, history: History, context: CheckContext, may_vanish: Callable[[Op], bool]) -> list[Op]:
+        """Return the ops to replace, so that the lost elements were never acknowledged."""
+        queues = map(Queue, acts_by_key(history).values())
+        return [replace(history.ops[act.ret], type=INFO) for queue in queues for act in queue.list_missing()]
 
     def _check_taken(self, key: Hashable, queue: Queue, findings: Findings) -> None:
         """Add the findings for phantom and duplicate elements."""
@@ -192,9 +212,26 @@ def _describe_duplicates(count: int, context: CheckContext) -> str:
     return f"an element was redelivered {format_times(count)} ({DUPLICATE}), {allowed}; {option} forbids it" if count else ""
 
 
+def _settle(key: Hashable, queue: Queue, findings: Findings, account: WriteAccount) -> str | None:
+    """Enter the elements that never came out into the account. Return the reason if the history cannot decide whether any were lost."""
+    if (doubt := account.find_doubt(key)) is not None:
+        account.add_undecided((), doubt, queue.remaining.total())
+        return None
+    missing = queue.list_missing()
+    # Each dequeue of unknown outcome may have taken one element, and such a drain all of them.
+    lost = [] if queue.crashed["drain"] else missing[len(queue.crashed["dequeue"]) :]
+    account.add_lost([act.ret for act in lost])
+    account.add_undecided((), MAYBE_TAKEN, len(missing) - len(lost))
+    account.add_undecided((), NOT_READ, queue.remaining.total() - len(missing))
+    if queue.emptied is not None and len(lost) == len(missing):  # otherwise it is unknown which are lost
+        emptied = ReadResult(queue.emptied.call, queue.emptied.ret, ())
+        account.date(Gap(act.ret, act.call, emptied.ret, (emptied,)) for act in lost)
+    return _check_missing(key, queue, findings)
+
+
 def _check_missing(key: Hashable, queue: Queue, findings: Findings) -> str | None:
     """Add the findings for lost elements. Return the reason if it cannot be decided whether any were lost."""
-    missing = queue.count_missing()
+    missing = queue.missing
     missing_count, crashed_dequeues = sum(missing.values()), len(queue.crashed["dequeue"])
     if queue.crashed["drain"] and missing_count:
         drain = queue.crashed["drain"][0]
@@ -212,7 +249,7 @@ def _check_missing(key: Hashable, queue: Queue, findings: Findings) -> str | Non
     if missing_count:
         crash_text = f"{format_count(crashed_dequeues, 'dequeue')} with unknown outcome (the first is #{queue.crashed['dequeue'][0].call})"
         return f"no dequeue returned {format_count(missing_count, 'acknowledged element')}, but {crash_text} may have taken them"
-    if remaining := queue.count_remaining():
+    if remaining := queue.remaining.total():
         remaining_text = f"no dequeue returned {format_count(remaining, 'acknowledged element')}"
         return f"{remaining_text}, and the queue was not found empty after that: a final drain is missing"
     return None

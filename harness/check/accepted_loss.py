@@ -19,6 +19,7 @@ from splitbrain.harness.check.case import AVAILABILITY, Case, CheckRequest
 from splitbrain.harness.check.fault_costs import FaultLoss, add_losses
 from splitbrain.harness.check.loss_windows import has_loss_limit
 from splitbrain.harness.check.protocol import CheckContext, Checker
+from splitbrain.harness.check.write_account import may_hide_loss
 from splitbrain.harness.core.durations import parse_limit
 from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, FaultCost
 from splitbrain.harness.core.op import Op
@@ -27,9 +28,14 @@ from splitbrain.harness.core.verdict import Loss, Reason, Verdict
 from splitbrain.harness.history.history import History
 
 UNDECIDED = "loss-undecided"
-WORKLOAD_HINT = "use --workload set, write-once or list-append"
+WORKLOAD_HINT = "use --workload set, write-once, list-append, ack-queue or log"
 MIN_SURVIVING_NS = 500_000_000  # a loss has a known length if the writes of this much time before and after it survived
 MAX_PAUSE_S = 1.0  # lost writes that are this close to each other may be one loss
+UNDIVIDED = Reason(
+    UNDECIDED,
+    "writes were lost from one fault into the next, and exceed the accepted loss if one of them lost all",
+    hint="leave more time between the faults",
+)
 
 
 @runtime_checkable
@@ -88,7 +94,8 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
         return _reject(verdict, "only a fault may lose writes") if losses else verdict
     fault_losses = add_losses(rows, losses, case.history)
     losing = [row for row in rows if row.lost]
-    if objection := next(filter(None, map(_explain_excess, losing)), ""):
+    divisible = [row for row in losing if row.lost_too_much and _may_be_several_losses(row, rows, fault_losses)]
+    if objection := next(filter(None, (_explain_excess(row) for row in losing if row not in divisible)), ""):
         return _reject(verdict, objection)
     rest = _check_without_losses(case, checker, rows)
     if rest.valid is False and not losing:
@@ -98,7 +105,10 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
         example = next((anomaly.message for anomaly in rest.anomalies if anomaly.type in types), "")
         return _reject(verdict, f"that loss is accepted, but it does not explain {_count_types(rest, types)}", example)
     statement = _state_loss(losing, len(fault_losses))
-    if doubt := _doubt_limits(case, fault_losses) or _doubt_age(case, losing, losses) or _doubt_length(case, losses):
+    doubt = _doubt_count(verdict) or _doubt_limits(case, fault_losses) or _doubt_age(case, losing, losses) or _doubt_length(case, losses)
+    if divisible:
+        doubt = UNDIVIDED
+    if doubt:
         return Verdict("unknown", reasons=[doubt], facts=verdict.facts, at_end=verdict.at_end)
     accepted = replace(verdict, valid=rest.valid, broken=[], anomalies=[replace(each, allowed=True) for each in verdict.anomalies])
     accepted.set_reasons(*rest.list_reasons(), Reason(LOSS_ACCEPTED, statement))
@@ -119,6 +129,27 @@ def _explain_excess(row: FaultCost) -> str:
     return ""
 
 
+def _may_be_several_losses(row: FaultCost, rows: Sequence[FaultCost], losses: Sequence[FaultLoss]) -> bool:
+    """Return whether a row is within its limit if earlier outages, which no read clears, each lost the writes before them."""
+    suspects = [other for other in rows if other.maybe_lost and other.from_s < row.from_s and other.writes and other.writes.down_s]
+    for loss in (loss for loss in losses if loss.row is row):
+        rest = loss
+        for other in suspects:
+            if rest.first_s < other.from_s < rest.last_s and loss.uptime.measure(rest.first_s, other.from_s) <= (other.max_loss_s or -1):
+                rest = rest._replace(first_s=other.from_s)
+        if rest.exceeds(row.max_loss_s or 0.0):
+            return False
+    return True
+
+
+def _doubt_count(verdict: Verdict) -> Reason | None:
+    """Return a reason if undecided writes may add to the loss, or None."""
+    for counts in filter(may_hide_loss, verdict.at_end):
+        doubt = counts.doubts[0]
+        return Reason(UNDECIDED, "more writes may be lost than is accepted", doubt.describe(), doubt.hint)
+    return None
+
+
 def _doubt_limits(case: Case, losses: Sequence[FaultLoss]) -> Reason | None:
     """Return why losses that are within the limits of their rows may exceed that of the fault that caused them, or None."""
     failover_s = next((event.get("T", 1.0) for event in case.context.events if event["event"] == "failover"), 1.0)
@@ -129,8 +160,7 @@ def _doubt_limits(case: Case, losses: Sequence[FaultLoss]) -> Reason | None:
             hint = "give each of these lines the same max_loss, or leave time between them"
             return Reason(UNDECIDED, headline, f"that was when {loss.row.occasion}", hint)
     if _may_be_one_loss(losses):
-        headline = "writes were lost from one fault into the next, and exceed the accepted loss if one of them lost all"
-        return Reason(UNDECIDED, headline, hint="leave more time between the faults")
+        return UNDIVIDED
     return None
 
 
@@ -179,7 +209,7 @@ def _may_be_one_loss(losses: Sequence[FaultLoss]) -> bool:
             since_s, limit_s = loss.first_s, 0.0
         until_s = max(until_s, loss.last_s)
         limit_s = max(limit_s, loss.row.max_loss_s or 0.0)
-        if round(until_s - since_s, 3) > limit_s:
+        if loss.uptime.measure(since_s, until_s) > limit_s:
             return True
     return False
 

@@ -14,6 +14,7 @@ import msgspec
 
 from splitbrain.harness.check.case import Case
 from splitbrain.harness.check.loss_windows import LAG_NS
+from splitbrain.harness.check.write_account import may_hide_loss
 from splitbrain.harness.core.behind import find_behind_event
 from splitbrain.harness.core.fault_costs import NO_FAULT, NO_FAULT_OCCASION, FaultCost
 from splitbrain.harness.core.op import Op
@@ -25,6 +26,20 @@ MAX_IN_FLIGHT_S = 0.1
 MAX_LAST_WRITE_AGE_S = 1.0  # if the last lost write is older when its fault begins, later writes have survived
 
 
+class Uptime:
+    """Measures time without the outages of writes. Nothing was acknowledged in these, so they are no part of a loss."""
+
+    def __init__(self, rows: Sequence[FaultCost]) -> None:
+        outages = [row.writes for row in rows if row.writes is not None]
+        self._down = [(outage.from_s, outage.to_s) for outage in outages if outage.down_s and not outage.keys]
+        self._down += [span for outage in outages for span in outage.others_at_s]
+
+    def measure(self, from_s: float, to_s: float) -> float:
+        """Return the seconds between two times in which writes were served."""
+        down_s = sum(max(0.0, min(to_s, end_s) - max(from_s, start_s)) for start_s, end_s in self._down)
+        return round(max(0.0, to_s - from_s - down_s), 3)
+
+
 class FaultLoss(NamedTuple):
     """The lost writes whose likeliest cause is one fault of a row, and when the first and the last were acknowledged."""
 
@@ -32,14 +47,15 @@ class FaultLoss(NamedTuple):
     injection: Op | None
     first_s: float
     last_s: float
+    uptime: Uptime
 
     @property
     def length_s(self) -> float:
         """The seconds of writes that were lost."""
         fault_s = max(self.row.from_s, self.injection.time / 1e9 if self.injection else 0.0)
         # Who accepts losing the last 5 s of writes does not accept losing one write that is a minute old.
-        is_old = self.last_s < fault_s - MAX_LAST_WRITE_AGE_S
-        return round((fault_s if is_old else self.last_s) - self.first_s, 3)
+        is_old = self.uptime.measure(self.last_s, fault_s) > MAX_LAST_WRITE_AGE_S
+        return self.uptime.measure(self.first_s, fault_s if is_old else self.last_s)
 
     def exceeds(self, limit_s: float) -> bool:
         """Return whether it is over a limit. A single write takes no time, but exceeds a limit of 0."""
@@ -84,10 +100,13 @@ def _add_counted_losses(results: Results, history: History) -> None:
         return
     if sum(loss.count for loss in losses) != sum(each.on_no_node for each in counted):  # the checker does not know when
         return
-    if not losses and any(each.on_some_nodes or each.unread for each in counted):  # "0" would say that all is well
+    if not losses and any(each.on_some_nodes or each.unread or may_hide_loss(each) for each in counted):  # "0" would say that all is well
         return
     if all(loss.candidates is not None for loss in losses):
         add_losses(results.availability, losses, history)
+    if any(map(may_hide_loss, counted)):
+        for row in results.availability:
+            row.lost = row.lost or None
 
 
 def add_losses(rows: list[FaultCost], losses: Sequence[Loss], history: History) -> list[FaultLoss]:
@@ -104,9 +123,10 @@ def add_losses(rows: list[FaultCost], losses: Sequence[Loss], history: History) 
         for position in others:
             rows[position].maybe_lost += loss.count
     fault_losses: list[FaultLoss] = []
+    uptime = Uptime(rows)
     for position, row in enumerate(rows):
         row.lost = sum(loss.count for loss in counted[position])
-        if own := _divide_among_faults(row, counted[position], history):
+        if own := _divide_among_faults(row, counted[position], history, uptime):
             _measure_loss(row, own)
             fault_losses += own
     if is_first_row_added and not rows[0].lost:
@@ -114,18 +134,18 @@ def add_losses(rows: list[FaultCost], losses: Sequence[Loss], history: History) 
     return fault_losses
 
 
-def _divide_among_faults(row: FaultCost, losses: Sequence[Loss], history: History) -> list[FaultLoss]:
+def _divide_among_faults(row: FaultCost, losses: Sequence[Loss], history: History, uptime: Uptime) -> list[FaultLoss]:
     """Divide a row's losses. One long fault, such as slow links, may join several failovers in a row."""
     times: dict[int | None, list[float]] = defaultdict(list)
     for loss in losses:
         likeliest = next((injection for injection in loss.candidates or () if injection in row.ops), None)
         times[likeliest] += loss.acknowledged_s
-    return [FaultLoss(row, None if index is None else history.ops[index], min(own), max(own)) for index, own in times.items()]
+    return [FaultLoss(row, None if index is None else history.ops[index], min(own), max(own), uptime) for index, own in times.items()]
 
 
 def _measure_loss(row: FaultCost, losses: Sequence[FaultLoss]) -> None:
     row.lost_from_s = min(loss.first_s for loss in losses)
-    row.lost_over_s = round(max(loss.last_s for loss in losses) - row.lost_from_s, 3)
+    row.lost_over_s = losses[0].uptime.measure(row.lost_from_s, max(loss.last_s for loss in losses))
     longest = max(losses, key=lambda loss: loss.length_s)
     row.loss_s = longest.length_s
     if row.max_loss_s is not None:

@@ -21,6 +21,7 @@ THINGS: dict[str, tuple[str, ...]] = {
     "adds": ("acknowledged add", "acknowledged adds"),
     "appends": ("acknowledged append", "acknowledged appends"),
     "enqueues": ("acknowledged element", "acknowledged elements"),
+    "sends": ("acknowledged record", "acknowledged records"),
     "keys": ("key", "keys", "the latest acknowledged write"),
 }
 COUNTER_AMOUNT, ENQUEUES = "amount", "enqueues"  # values of `AtEnd.of`: a counter's sum; the elements put into a queue
@@ -50,7 +51,12 @@ def describe_complete_data(all_counts: Sequence[AtEnd], *, replicas_differ: bool
     """Describe, in short sentences, the data that was complete at the end."""
     sentences = []
     for counts in all_counts:
-        if counts.acknowledged and counts.nodes and not counts.on_no_node + counts.on_some_nodes:
+        if (
+            counts.acknowledged
+            and counts.nodes
+            and not counts.on_no_node + counts.on_some_nodes + counts.undecided
+            and not counts.is_disputed
+        ):
             subject = f"all nodes that could be read ({', '.join(counts.nodes)}) show" if counts.unread else "every node shows"
             subject = f"{counts.nodes[0]} shows" if _is_single_node(counts) else subject
             subject = "every final read shows" if all(node.startswith("process ") for node in counts.nodes) else subject

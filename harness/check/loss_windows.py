@@ -14,6 +14,7 @@ from __future__ import annotations
 import logging
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import pairwise
 from math import inf
 from typing import NamedTuple
 
@@ -199,12 +200,16 @@ class _Dating:
         if not any(each.fault.start >= last - IN_FLIGHT_NS and each.interrupts(nodes) for each in ending):
             at_end |= at_onset  # no other fault cut the series off
         just_before = _collect_ids(each for each in suspects if is_series and each.can_act(last - LAG_NS, last))
+        restarts = _find_restarts(suspects, writes)
         while writes:
             anchor = self._choose_anchor(writes)
             candidates = self._select_candidates(suspects, anchor, nodes)
             candidates.sort(key=lambda each: [each.fault.invoked not in sign for sign in (at_end, at_onset, at_end | just_before)])
+            candidates.sort(key=lambda each: anchor.acknowledged >= restarts.get(each.fault.invoked, inf))
             until = candidates[0].until if candidates and candidates[0].until < inf else anchor.missed
             members = [write for write in writes if write is anchor or write.well <= anchor.well or write.shown <= until]
+            if candidates and anchor.acknowledged < (restart := restarts.get(candidates[0].fault.invoked, inf)):
+                members = [write for write in members if write.acknowledged < restart]
             may_need_no_fault = is_series and not self._needs_fault(members, candidates)
             candidates += [each for each in suspects if _may_have_erased(each, members) and each not in candidates]
             group = _Group(anchor, members, tuple(each.fault.invoked for each in candidates), may_need_no_fault)
@@ -264,6 +269,21 @@ class _Dating:
         loss.seen = all(write.shown > self._get_time(loss.ops[1]) for group in groups for write in group.writes)
         loss.candidates, loss.may_need_no_fault = list(largest.candidates), largest.may_need_no_fault
         return loss
+
+
+def _find_restarts(suspects: Iterable[Suspect], writes: Sequence[Dated]) -> dict[int, float]:
+    """Map each crash of all nodes to the time from which the restarted ones acknowledged these writes. It cannot have lost those.
+
+    Neither its heal nor the rejoin gives that time, since a server answers before they are recorded. The longest pause in the writes does.
+    """
+    times = [write.acknowledged for write in writes]
+    restarts: dict[int, float] = {}
+    for fault in (suspect.fault for suspect in suspects if suspect.took_all_down):
+        if fault.end is not None:
+            during = times[bisect_left(times, fault.start) : bisect_right(times, fault.end)]
+            pauses = pairwise([fault.start, *during, fault.end])
+            restarts[fault.invoked] = max(pauses, key=lambda pause: pause[1] - pause[0])[1]
+    return restarts
 
 
 def _may_have_erased(suspect: Suspect, writes: Sequence[Dated]) -> bool:

@@ -1,7 +1,7 @@
 """Sorts a run's acknowledged writes into those that survived and those that did not, as evidence of why data was lost.
 
 The checkers decide *whether* writes were lost. The cause shows in *which*: a crash or a failover takes the last writes before it, and never
-one that is older than a write that survived. This covers sets, queues, lists and registers. For other workloads no fate is known.
+one that is older than a write that survived. This covers sets, queues, lists, logs and registers.
 """
 
 from __future__ import annotations
@@ -89,7 +89,12 @@ class _Contents:
 
     def _add(self, call: Op, done: Op, *, is_final: bool) -> None:
         for f, key, value in _iter_steps(done):
-            if f in ("add", "enqueue"):
+            if f == "poll" and is_final:
+                self.shown.setdefault(repr(key), {}).setdefault(ANY_NODE, set()).update(_list_values(value))
+            elif f == "assign" and is_final:  # even if no poll returns anything
+                for topic in value:
+                    self.shown.setdefault(repr(str(topic)), {}).setdefault(ANY_NODE, set())
+            elif f in ("add", "enqueue", "send"):
                 self.elements[_make_item(key, value)] = Write(call, done, repr(key))
             elif f == "append":
                 self.elements[_make_item(key, value)] = Write(call, done)
@@ -115,11 +120,18 @@ def find_fates(history: History, events: Sequence[Any], at_ends: Sequence[AtEnd]
         return Fates()
     if incomplete[0].of == "keys":
         return _find_register_fates(history, _Contents(history, final_start), incomplete[0])
-    if incomplete[0].of in ("adds", "appends", "enqueues"):
+    if incomplete[0].of in ("adds", "appends", "enqueues", "sends"):
         fates = _find_element_fates(history, _Contents(history, final_start), _find_rival_primaries(events))
-        fates.lost = [_apply_window(write, incomplete[0]) for write in fates.lost]
+        fates.lost = [_apply_window(write, incomplete[0]) for write in fates.lost if _is_counted(write, incomplete[0])]
         return fates
     return Fates()
+
+
+def _is_counted(write: Write, at_end: AtEnd) -> bool:
+    """Return False for a missing write that is in none of the account's losses, and so is undecided."""
+    if write.lacking or not at_end.lost:
+        return True
+    return any(loss.ops[0] <= write.ack.index <= loss.ops[1] for loss in at_end.lost)
 
 
 def _apply_window(write: Write, at_end: AtEnd) -> Write:
@@ -196,10 +208,16 @@ def _find_register_fates(history: History, contents: _Contents, at_end: AtEnd) -
 
 def _iter_steps(op: Op) -> Iterator[Sequence[Any]]:
     """Yield (function, key, value) for an operation, or for each step of a transaction."""
-    if op.f == "txn":
-        yield from op.value or ()
-    else:
+    if op.f not in ("txn", "send", "poll"):
         yield op.f, *_split_key(op.value)
+        return
+    for step in op.value or ():
+        if step[0] == "send":  # the completion has [offset, value]
+            yield "send", str(step[1]), step[2][-1] if isinstance(step[2], list) else step[2]
+        elif step[0] != "poll":
+            yield step
+        elif isinstance(step[-1], dict):
+            yield from (("poll", str(key), [value for _, value in pairs or ()]) for key, pairs in step[-1].items())
 
 
 def _split_key(value: Any) -> tuple[Any, Any]:

@@ -18,6 +18,7 @@ class Outage(msgspec.Struct, omit_defaults=True):
     keys          if only some keys were down, as when one shard fails: the first few of them
     error         the commonest error
     others_s      the sum of the shorter outages under the same faults
+    others_at_s   the beginning and the end of each of those that affected all keys
     """
 
     from_s: float
@@ -28,6 +29,7 @@ class Outage(msgspec.Struct, omit_defaults=True):
     keys: list[str] = []
     error: str = ""
     others_s: float = 0.0
+    others_at_s: list[tuple[float, float]] = []
 
 
 class Latency(msgspec.Struct, omit_defaults=True):
@@ -64,7 +66,7 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
     lost            how many acknowledged writes were lost; absent if the workload cannot count them
     lost_in_doubt   how many of these it is only the likeliest cause of
     maybe_lost      how many writes that are counted in other rows it may have destroyed
-    lost_over_s     the seconds between the first and the last of their acknowledgements
+    lost_over_s     the seconds between the first and the last of their acknowledgements, without outages of writes
     max_outage_s    the limit that applies, from --max-outage or the schedule
     too_long        an outage exceeded that limit
     majority_down_s how long writes or reads were down while a majority of the nodes was healthy

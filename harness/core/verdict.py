@@ -14,6 +14,7 @@ import msgspec
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.fault_costs import Burst
 from splitbrain.harness.core.masking import mask_distinctive
+from splitbrain.harness.core.write_doubts import CONFLICT
 
 Valid = bool | Literal["unknown"]
 SCHEMA_VERSION = 1
@@ -228,6 +229,8 @@ class AtEnd(msgspec.Struct):
     example         one of the missing items, in a sentence, if the checker reports no `lost-write` anomalies
     behind          node -> the nodes whose final reads have something that its own lack
     part            in an assessment: the part that it is about, unless that is the leading one
+    undecided       how many of `acknowledged` are known neither to be present nor to be lost
+    doubts          why, and what else limits these counts
     """
 
     of: str
@@ -246,6 +249,13 @@ class AtEnd(msgspec.Struct):
     example: str = ""
     behind: dict[str, list[str]] = {}
     part: str = ""
+    undecided: int = 0
+    doubts: list[Reason] = []
+
+    @property
+    def is_disputed(self) -> bool:
+        """Whether other evidence contradicts the final reads."""
+        return any(doubt.code == CONFLICT for doubt in self.doubts)
 
     def add(self, must: Collection[Hashable], shown: Mapping[str, Collection[Hashable]], nodes: Sequence[str]) -> frozenset[Hashable]:
         """Count one object (a set, an account, a list), and return its items that are on no node.

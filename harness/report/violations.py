@@ -10,6 +10,7 @@ from typing import NamedTuple
 from splitbrain.harness.check.final_state import ON_NO_NODE, describe_complete_data, describe_losses, may_only_be_late
 from splitbrain.harness.check.final_wait import get_expired_limit_s
 from splitbrain.harness.check.inside import INSIDE_TYPES
+from splitbrain.harness.check.write_account import may_hide_loss
 from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED, FaultCost
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Loss, Reason
@@ -30,7 +31,7 @@ STALE_READ_TYPES = frozenset({"stale-read", "nonlinearizable"})  # types about s
 RECOVERY_TYPES = ("not-recovered", "replicas-differ", "outage-too-long", "majority-outage", "latency-too-high")
 MAX_HEADLINE_FAULTS = 2  # more overlapping ones could only be counted, which would say nothing
 STORED_MARGIN_S = 2.0  # how far from a fault earlier releases allowed the last lost write to be
-COUNTED_WRITES = ("adds", "appends")  # values of `AtEnd.of` whose items are one write each
+COUNTED_WRITES = ("adds", "appends", "sends")  # values of `AtEnd.of` whose items are one write each
 
 
 class Violations(NamedTuple):
@@ -63,6 +64,8 @@ def rank_violations(results: Results) -> Violations:
     elif reasons:  # the checker of the worst type has written its own headline
         leading_reason = reasons[0]
     sentences += [reason.headline for reason in reasons]
+    if sentences:
+        sentences += [doubt.describe() for counts in results.at_end if may_hide_loss(counts) for doubt in counts.doubts]
     others = sorted((type_ for type_ in types if type_ not in described), key=lambda type_: -results.counts.get(type_, 0))
     if defect := results.tested.get("defect", {}).get("says"):  # the target saw the cause itself, so the anomalies are only its effects
         return Violations([defect, *sentences], others, None, names_cause=True)

@@ -3,6 +3,8 @@
 Cycles are found by transitive closure. Nothing is imported from the checker except its class.
 """
 
+from itertools import takewhile
+
 from splitbrain.checkers.log import Log
 from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers.interleave import interleave
@@ -129,6 +131,7 @@ class ParsedOp:
 
     def __init__(self, invoke, done):
         self.f, self.process, self.call = invoke.f, invoke.process, invoke.index
+        self.node = invoke.node
         self.outcome = done.type if done else "info"
         self.ok, self.lost = self.outcome == "ok", self.outcome == "fail"
         self.ret = done.index if done and self.outcome != "info" else INF
@@ -176,6 +179,8 @@ def expected(history, context, options):
             counts["precommitted-read"] += same or not [other for other in senders.get(name, []) if other is not op]
         counts["G1a"] += sum(name not in senders and name in losers for name in polled) if op.ok else 0
     lost = lost_values(ops, sure, senders, shown, ok_reads - repeated, offsets_by_value, rank, repeated)
+    gone, unreached = judge_final_polls(ops, senders, offsets_by_value) if options.get("final") else (set(), set())
+    lost |= gone
     counts["lost-write"] = len(lost)
 
     def index(entry):
@@ -215,7 +220,7 @@ def expected(history, context, options):
         broken -= {"G1c-process", "G1c-realtime"}
     if broken:
         return False, counts
-    return ("unknown" if repeated or not ok_reads or len(unseen) > (counts.get("unseen") or 0) else True), counts
+    return ("unknown" if repeated or unreached or not ok_reads or len(unseen) > (counts.get("unseen") or 0) else True), counts
 
 
 def lost_values(ops, sure, senders, shown, told, offsets_by_value, rank, repeated):
@@ -235,6 +240,37 @@ def lost_values(ops, sure, senders, shown, told, offsets_by_value, rank, repeate
         ):
             lost.add(name)
     return lost
+
+
+def list_passes(key, ops):
+    """Return (is complete, assign, polled entries) of each node's last reading of a key from its beginning, a complete one if possible."""
+    last_send, by_node = max(op.ret if op.ok else op.call for op in ops if op.sends), {}
+    for assign in (op for op in ops if op.f == "assign" and op.ok and op.seek and key in op.keys and op.call > last_send):
+        later = list(takewhile(lambda op: op.asks, (op for op in ops if op.process == assign.process and op.call > assign.call)))
+        polls = list(takewhile(lambda op: op.ok and not op.blind and not op.rebalanced, later))
+        if polls:
+            entries = [entry for op in polls for entry in op.polls if entry[0] == key]
+            by_node.setdefault(assign.node, []).append((polls == later and not polls[-1].polls, assign.call, entries))
+    return [max(passes) for passes in by_node.values()]
+
+
+def judge_final_polls(ops, senders, offsets_by_value):
+    """Return the acknowledged (key, value) pairs that the final polls show to be gone, and those that they leave open."""
+    gone, unreached = set(), set()
+    for name, who in senders.items():
+        passes = list_passes(name[0], ops) if len(who) == 1 and who[0].ok else []
+        complete = [each for each in passes if each[0]]
+        if not passes:
+            continue
+        since = min(call for _, call, _ in complete or passes)
+        if any(op.ok and op.ret > since and entry[:2] == name for op in ops for entry in op.polls):
+            if len({name in [entry[:2] for entry in entries] for _, _, entries in complete}) > 1:
+                unreached.add(name)
+        elif complete or any(entry[2] >= offsets_by_value.get(name, [INF])[-1] for _, _, entries in passes for entry in entries):
+            gone.add(name)
+        else:
+            unreached.add(name)
+    return gone, unreached
 
 
 def may_have_skipped(key, place, ops, offsets_by_value, rank, repeated):
