@@ -37,6 +37,7 @@ def make_cost(run: Run, services: Mapping[str, Service], probes: Probes, group: 
     )
     if group.faults:
         _add_names(cost, run, group)
+        _name_later_crash(cost, run, group, lifted)
         _add_failover(cost, run, services["writes"], probes, group)
         _add_rejoin(cost, run, group, lifted)
     return cost
@@ -99,6 +100,18 @@ def _add_names(cost: FaultCost, run: Run, group: Group) -> None:
     _name_after_episode(cost, run, group)
     hit = (find_victims(fault, run.context.servers).intersection(run.list_primaries(fault.start)) for fault in group.faults)
     cost.primaries = sorted(set[str]().union(*hit))
+
+
+def _name_later_crash(cost: FaultCost, run: Run, group: Group, lifted: int) -> None:
+    """Name the crash with which the longest outage began, if the clients had been served again after the faults."""
+    longest = max(group.outages, key=lambda outage: outage.length, default=None)
+    if longest is None or longest.gap.start <= lifted:
+        return
+    for time, node in run.crashes:
+        if max(lifted, longest.gap.start - MAX_POLL_DELAY_NS) <= time <= longest.gap.end:
+            cost.fault += f" + {node} crashed"
+            cost.occasion += f" and, {to_seconds(time - lifted):.1f} s after that had ended, {node} crashed"
+            return
 
 
 def _describe_occasion(run: Run, faults: Sequence[FaultInterval]) -> str:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from functools import cached_property
 from typing import Any
 
 from splitbrain.checkers.availability.outages import Observation
 from splitbrain.checkers.availability.silences import list_silences
 from splitbrain.checkers.availability.spans import NEVER, SECOND, Span, join_spans
+from splitbrain.checkers.crashes import list_crashes
 from splitbrain.harness.check.episodes import list_plays
 from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
 from splitbrain.harness.check.primary_terms import find_primary_terms, list_primaries_at
@@ -46,6 +48,11 @@ class Run:
             sparse_prefix=str(self.get_field("sparse-keys", "prefix", "")),
             silences=list_silences(self.faults),
         )
+
+    @cached_property
+    def crashes(self) -> list[tuple[int, str]]:
+        """The time and the node of each crash that no fault excuses. Finding them takes a pass over the logs."""
+        return [(crash.time, crash.node) for crash in list_crashes(self.history, self.context)]
 
     def get_field(self, event: str, name: str, default: Any = None) -> Any:
         """Return a field of the first event of this kind."""

@@ -16,7 +16,7 @@ from splitbrain.harness.check.losses import ReadResult, find_gaps
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.check.write_account import NOT_READ, WriteAccount
 from splitbrain.harness.core.verdict import AtEnd, Reason
-from splitbrain.harness.core.write_doubts import ARRIVING, INCOMPLETE
+from splitbrain.harness.core.write_doubts import INCOMPLETE
 from splitbrain.harness.history.history import History
 
 MISSED_EARLIER = Reason(INCOMPLETE, "they were missing when they were last read, and no final read succeeded")
@@ -69,7 +69,7 @@ class SetAccount:
         self.account.add_present(sweep.calls.prefiltered)
         if settled.doubt is None:
             return settled.lost, findings
-        if self._is_strict and settled.doubt.code == ARRIVING:  # even if they arrive, these reads were stale
+        if self._is_strict and settled.doubt.code != INCOMPLETE:  # even if they arrive, these reads were stale
             return settled.lost, [as_undecided(each) if each.type == LOST else each for each in findings]
         return settled.lost, [each for each in findings if each.type != LOST]
 

@@ -23,7 +23,7 @@ from splitbrain.harness.check.losses import Gap
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.check.sampled_misses import SampledMisses
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import AtEnd, Reason, Verdict
+from splitbrain.harness.core.verdict import CUT_SHORT, AtEnd, Reason, Verdict
 from splitbrain.harness.core.write_doubts import CONFLICT, DOUBT_EVENT, INCOMPLETE, WriteDoubt
 from splitbrain.harness.history.history import History
 
@@ -60,6 +60,8 @@ class WriteAccount:
             by_key = self._conflicts if doubt.kind == CONFLICT else self._doubts
             for key in doubt.keys or [None]:
                 by_key.setdefault(None if key is None else str(key), Reason(doubt.kind, doubt.says, hint=doubt.hint))
+        if context.unfinished and any(phase.name == "final" for phase in context.phases):
+            self._doubts.setdefault(None, Reason(CUT_SHORT, "the run ended before late data had been waited for"))
 
     @property
     def has_conflicts(self) -> bool:

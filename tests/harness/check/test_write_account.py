@@ -167,3 +167,10 @@ def test_a_loss_that_spans_an_outage_has_no_downtime_in_it(tmp_path, limit_s, va
     results = sb.check(lose_in_two_crashes(tmp_path, is_sampled=False)[0], max_loss=limit_s).results
     assert results.valid == valid
     assert sum(row.lost_over_s or 0 for row in results.availability) == pytest.approx(11, abs=0.3)
+
+
+def test_an_outage_that_began_with_a_crash_is_not_put_down_to_an_earlier_fault_alone(tmp_path):
+    run = SimulatedRun().inject("pause", 4, 6, nodes=["n1"]).emit(16, "unexpected-exit", node="n1", code=1, says="n1 exited with code 1")
+    run.add_load(lambda at, *_: REFUSE if 4 <= at < 6 or 16 <= at < 24 else None)
+    (row,) = sb.check(run.store(tmp_path / "run")).results.availability
+    assert "n1 crashed" in row.occasion and "n1 crashed" in row.fault
