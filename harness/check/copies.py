@@ -7,8 +7,10 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.compose_option import join_compose_files, may_set_variable
 from splitbrain.harness.core.durations import name_limit_option
+from splitbrain.harness.core.util.node_labels import find_nodes_event
 from splitbrain.harness.store.results import Results
 
 if TYPE_CHECKING:
@@ -18,15 +20,35 @@ UNKNOWN_FILE = "COMPOSE_FILE.yaml"
 
 
 def add_copy_facts(results: Results, plan: Plan, events: Sequence[Mapping[str, Any]]) -> None:
-    """Set `tested.copy_of` and `tested.env_files`, or `tested.copy_command`."""
+    """Set `tested.copy_of`, `tested.added_volumes` and `tested.env_files`, or `tested.copy_command`."""
     has_withheld = any(facts.get("withheld") for facts in (results.coverage.get("faults") or {}).values())
     for event in events:
         if event["event"] == "copy":
             results.tested["copy_of"] = [os.path.basename(file) for file in plan.compose_files]
+            if added := {service: sorted(points) for service, points in event.get("added_volumes", {}).items() if points}:
+                results.tested["added_volumes"] = added
             if plan.env_file:
                 results.tested["env_files"] = [os.path.basename(file) for file in dict.fromkeys(plan.env_file)]
         elif event["event"] == "compose-files" and has_withheld:
             results.tested["copy_command"] = _format_copy_command(plan, event)
+
+
+def describe_data_without_volume(events: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Return one warning for all tested services whose data is in a volume only in the copy, if there are any."""
+    added: dict[str, Any] = next((event.get("added_volumes", {}) for event in events if event["event"] == "copy"), {})
+    tested = set((find_nodes_event(events).get("roles") or {}).values())
+    services = sorted(service for service, points in added.items() if points and service in tested)
+    if not services:
+        return []
+    folders = sorted({folder for service in services for inside in added[service].values() for folder in inside})
+    return [f"the data of {format_name_list(services)} is in no volume ({', '.join(folders)}): recreating a container erases it"]
+
+
+def describe_added_volumes(results: Results) -> list[str]:
+    """Return a note on the volumes that only the copy has, if there are any."""
+    added = results.tested.get("added_volumes", {})
+    mounts = ", ".join(f"{service}:{point}" for service, points in added.items() for point in points)
+    return [f"the copy has more volumes than the project, so that disk faults reach the data: {mounts}"] if mounts else []
 
 
 def _format_copy_command(plan: Plan, origin: Mapping[str, Any]) -> str:

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.check.copies import describe_data_without_volume
 from splitbrain.harness.check.failovers import GROUP_FAILOVER_EVENT
 from splitbrain.harness.check.inside import collect_inside_facts
 from splitbrain.harness.check.run_failures import CRASHED, HOOK_FAILED
@@ -34,6 +35,7 @@ def add_run_facts(results: Results, events: Events, folder: Path) -> None:
     results.warnings += _collect_messages(events, "capped", "retired", "data-discarded", "fault-interrupted", "untested")
     results.warnings += _describe_engine_stalls(events)
     results.warnings += [note for event in events if event["event"] == "copy" for note in event["notes"]]
+    results.warnings += describe_data_without_volume(events)
     results.warnings += describe_overload(events)
     results.warnings += results.tested.get("doubts", [])
     results.warnings += collect_inside_facts(results, "warnings")

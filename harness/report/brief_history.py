@@ -54,10 +54,12 @@ def _shorten_valid(parts: list[tuple[str, str]], results: Results) -> Iterator[l
         yield summary.add_cost_table(parts, results, MAX_COST_ROWS)
         parts = [(label, text) for label, text in parts if label != summary.NEXT_STEP_LABEL]
         yield summary.add_cost_table(parts, results, MAX_COST_ROWS)
-    for rows in reversed(range(1, MAX_COST_ROWS)):
+    fewest_rows = MAX_COST_ROWS if len(results.availability) <= MAX_COST_ROWS else 1  # each step of a short drill is an answer
+    for rows in reversed(range(fewest_rows, MAX_COST_ROWS)):
         yield summary.add_cost_table(parts, results, rows)
-    yield summary.add_cost_table([(label, text) for label, text in parts if label != "inside"], results, 1)
-    yield parts
+    yield summary.add_cost_table([(label, text) for label, text in parts if label != "inside"], results, fewest_rows)
+    if len(results.availability) > MAX_COST_ROWS or len(results.availability) == 1:
+        yield parts
 
 
 def _fits(parts: list[tuple[str, str]]) -> bool:

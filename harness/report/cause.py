@@ -29,6 +29,7 @@ CAUSE_LABEL = "likely cause"
 DOMINANT_SHARE = 0.6  # a node is singled out if it served this share of the stale reads
 MAX_KEY_CHARS = 40  # characters of a key
 MAX_BRIEF_CANDIDATES = 8  # --details names all
+MAX_CANDIDATES_BESIDE_FIX = 1  # the fix names the cause better than a list of candidates
 MAX_LISTED = 2  # changes of primary, periods or drops that are listed
 MAX_EPISODE_FAULTS = 5
 LOCK_ANOMALY_PREFIX = "held-twice"  # prefix of the lock anomaly types
@@ -83,7 +84,8 @@ def describe_brief_cause(results: Results, shown: Anomaly | None, is_fault_named
     """Yield when the writes were lost, and the likeliest causes that neither the headline nor a fix names."""
     if results.fixes:  # a fix says more precisely what a known finding would
         results = replace(results, known=None)
-    parts = dict(describe_cause(results, shown, most=MAX_BRIEF_CANDIDATES))
+    most = MAX_CANDIDATES_BESIDE_FIX if results.fixes else MAX_BRIEF_CANDIDATES
+    parts = dict(describe_cause(results, shown, most))
     if sum(counts.on_no_node for counts in results.at_end) > 1:  # the example has the time of a single one
         yield "timeline", parts.get("timeline", [])[:1]
     has_episode = results.example is not None and bool(results.example.happened.episodes)  # the headline does not name it

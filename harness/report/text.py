@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.check.case import Case
+from splitbrain.harness.check.copies import describe_added_volumes
 from splitbrain.harness.check.final_wait import describe_final_wait
 from splitbrain.harness.check.intervals import fault_intervals
 from splitbrain.harness.check.known_findings import match_known_finding
@@ -67,7 +68,7 @@ def format_details(run: RunData) -> list[str]:
         *_format_part("the list of assumptions and models", results, lambda: [*_format_assumptions(results), *_format_models(results)]),
         *_format_part("the final state", results, lambda: _format_final_state(results)),
         *(f"  {line}".rstrip() for panel in collect_panels(run) for line in panel.short),
-        *(f"  note: {note}" for note in results.notes),
+        *(f"  note: {note}" for note in (*results.notes, *describe_added_volumes(results))),
     ]
     prefix = find_run_prefix(results)
     return [escape_line(label_nodes(strip_prefix(line, prefix), results.names)) for line in lines]

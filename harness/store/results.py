@@ -120,6 +120,11 @@ class Results(msgspec.Struct):
     assessed: Assessed | None = None
     parts: dict[str, Results] = {}
 
+    def __post_init__(self) -> None:
+        rows = [*self.assessment, *(self.assessed.episodes if self.assessed else ())]
+        if any(row.part not in self.parts for row in rows):  # a stored file then counts as damaged
+            raise ValueError("a row of the assessment has no part")
+
     @property
     def names(self) -> dict[str, str]:
         """What reports call each node that has another name than n1, n2, ...: its Compose service, or else its container or host."""

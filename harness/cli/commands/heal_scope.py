@@ -21,6 +21,7 @@ from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.urls import is_url
 from splitbrain.harness.recording.state.journal import Manifest, list_journals, read_manifest
 from splitbrain.harness.run.preparation.project_files import settle_project_files
+from splitbrain.harness.store.assessment import list_part_folders
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.kinds import SWEEP_PREFIX
 from splitbrain.harness.store.plan import Plan, check_attach, read_plan
@@ -96,6 +97,9 @@ def select_run(name: str, store: Path) -> Scope:
     else:
         folders = _find_run_folders(name, store)
         run_ids = {_read_run_id(folder) for folder in folders}
+    parts = [part for folder in folders for part in list_part_folders(folder)]  # each row of an assessment has an id of its own
+    folders += parts
+    run_ids |= {_read_run_id(part) for part in parts}
     scope = Scope(f"run {', '.join(sorted(run_ids))}", set(run_ids))
     for folder in folders:
         _add_plan(scope, folder)

@@ -59,9 +59,6 @@ def provide_disks(engine: Engine, blueprint: Blueprint, is_legacy: bool, request
             added[name] = add_data_volumes(engine, blueprint, name, image.get("Config") or {}, data, request.found.get(name, ()))
             if is_legacy and "ContainerConfig" not in image:  # Compose 1 fails to replace a container then, as on Engine 26 and later
                 _name_anonymous_volumes(blueprint, name)
-        for point in sorted({point for points in added.values() for point in points}):
-            services = ", ".join(name for name, points in added.items() if point in points)
-            blueprint.notes.append(f"the copy has a volume at {point} for {services}, so that disk faults reach the data there")
         return _put_volumes_on_disks(engine, blueprint, is_legacy, request) | {"added": added}
 
 

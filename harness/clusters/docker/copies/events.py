@@ -16,8 +16,8 @@ ENV_FILES = "com.docker.compose.project.environment_file"
 
 def emit_origin(engine: Engine, spec: ClusterSpec, container: str) -> None:
     """Emit the event `copy` or `compose-files`. `container` is one of the run's nodes."""
-    if spec.attach.copy is not None:
-        spec.emit("copy", {"id": spec.attach.copy.id, "notes": list(spec.attach.copy.notes)})
+    if (copy := spec.attach.copy) is not None:
+        spec.emit("copy", {"id": copy.id, "notes": list(copy.notes), "added_volumes": copy.disks.get("added", {})})
     elif spec.attach.compose:
         spec.emit("compose-files", describe_origin(engine.api.inspect_container(container)["Config"].get("Labels") or {}))
 

@@ -1,0 +1,201 @@
+"""An assessment's rows have the figures of their own failure, and it is valid only if nothing is missing, new or worse."""
+
+import copy
+
+import pytest
+
+from splitbrain.harness.check.assessment import judge_assessment
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.verdict import Anomaly, Reason
+from splitbrain.harness.recording.accepted import load_accepted
+from splitbrain.harness.report.kinds import make_report
+from splitbrain.harness.store.accepted_rows import load_accepted_rows
+from splitbrain.harness.store.assessment import AssessedService, Part
+from testkit.harness.assessments import SimulatedAssessment, simulate_weak_cluster
+
+ISOLATION = 'accept."lost-write: primary-isolation in db"'
+
+
+@pytest.fixture(scope="module")
+def played(tmp_path_factory):
+    return simulate_weak_cluster(tmp_path_factory.mktemp("store"))
+
+
+@pytest.fixture
+def weak(played):
+    return copy.deepcopy(played)
+
+
+def keep(assessment, *failures):
+    """Remove all other failures, and return the results of the last of these."""
+    assessment.record.parts = [part for part in assessment.record.parts if part.failure in failures]
+    return assessment.parts.get(assessment.record.parts[-1].folder)
+
+
+def judge(assessment, accept=""):
+    file = assessment.folder.parent / "accept.toml"
+    file.write_text(accept)
+    assessment.record.accepted = load_accepted_rows(str(file))
+    return judge_assessment(assessment.folder, assessment.record, assessment.parts)
+
+
+def get_accept_lines(results):
+    return dict(make_report(results).list_parts())["to accept"]
+
+
+def test_each_row_has_the_figures_of_its_own_failure(weak):
+    rows = judge(weak).assessment
+    assert {row.failure: row.lost for row in rows} == weak.truly_lost
+    assert [row.valid for row in rows] == [True, True, False, False]
+    assert [row.writes_down_s for row in rows] == pytest.approx([0, 3, 0, 8], abs=0.1)
+
+
+def test_the_released_fields_cover_all_parts(weak):
+    before = copy.deepcopy(weak.parts)
+    results = judge(weak)
+    lost = sum(weak.truly_lost.values())
+    assert results.broken == ["lost-write", "not-recovered"]
+    assert results.counts["lost-write"] == sum(counts.on_no_node for counts in results.at_end) == lost
+    assert sum(cost.lost for cost in results.availability) == lost
+    assert results.checkers["not-recovered"]["valid"] is False
+    assert results.coverage["faults"]["kill"]["exercised"] == 3
+    assert weak.parts == before
+
+
+@pytest.mark.parametrize(
+    ("absent", "valid"),
+    [({"not_played": "no replica"}, True), ({"not_played": "no copy", "is_missing": True}, "unknown"), ({}, "unknown")],
+)
+def test_only_a_failure_that_does_not_apply_may_be_absent(weak, absent, valid):
+    keep(weak, "primary-kill")
+    weak.record.parts.append(Part("db", "replica-restart", "a replica restarts", **absent))
+    assert judge(weak).valid == valid
+
+
+@pytest.mark.parametrize(("failure", "valid"), [("primary-kill", "unknown"), ("power-cut", False)])
+def test_an_interruption_voids_a_pass_but_no_finding(weak, failure, valid):
+    keep(weak, failure)
+    weak.record.interrupted = True
+    results = judge(weak)
+    assert results.valid == valid
+    assert {case.outcome for case in make_report(results).list_cases()} & {"error", "failure"}
+
+
+def test_no_row_is_no_pass(weak):
+    keep(weak, "primary-stop")
+    assert judge(weak).valid == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("failure", "code", "valid"),
+    [("episodes", "fault-not-tested", True), ("episodes", "not-healed", "unknown"), ("primary-kill", "fault-not-tested", "unknown")],
+)
+def test_only_episodes_that_lacked_time_may_be_undecided(weak, failure, code, valid):
+    last = keep(weak, "replica-restart", "primary-kill")
+    weak.record.parts[-1].failure = failure
+    last.valid = "unknown"
+    last.set_reasons(Reason(code, "why"))
+    results = judge(weak)
+    assert results.valid == valid and results.reasons
+
+
+def test_episodes_count_for_the_verdict_but_are_no_row(weak):
+    keep(weak, "primary-kill", "power-cut")
+    weak.record.parts[-1].failure = "episodes"
+    results = judge(weak)
+    assert (results.valid, [row.failure for row in results.assessment]) == (False, ["primary-kill"])
+
+
+def test_a_cache_may_lose_writes_but_must_recover(weak):
+    weak.record.services = [AssessedService("db", "Redis", 3, cache='save ""')]
+    results = judge(weak)
+    assert [row.valid for row in results.assessment] == [True, True, True, False]
+    assert results.broken == ["not-recovered"]
+    assert "cache" in make_report(results).describe_headline()
+
+
+def test_the_printed_lines_accept_the_findings_which_are_still_shown(weak):
+    results = judge(weak, get_accept_lines(judge(weak)).replace("YOUR REASON", "ticket 7"))
+    assert (results.valid, results.broken) == (True, [])
+    assert all(anomaly.allowed for anomaly in results.anomalies)
+    shown = make_report(results).format_run()
+    assert "ticket 7" in shown and str(weak.truly_lost["primary-isolation"]) in shown
+
+
+@pytest.mark.parametrize("dropped", range(3))
+def test_a_line_accepts_no_other_type_or_failure(weak, dropped):
+    lines = get_accept_lines(judge(weak)).splitlines()
+    line = lines.pop(dropped)
+    results = judge(weak, "\n".join([*lines, line.replace(" in db", " in other")]))
+    assert results.valid is False
+    assert get_accept_lines(results).splitlines()[:-1] == [line]
+    assert len(results.assessed.unused) == 1
+
+
+@pytest.mark.parametrize(
+    ("bound", "valid"),
+    [
+        ('max_loss = "1.1s"', True),
+        ("max_loss = 0.9", False),
+        ("max_count = {lost}", True),
+        ("max_count = {fewer}", False),
+        ("max_outage = 9", True),
+        ("max_outage = 7", False),
+    ],
+)
+def test_a_finding_beyond_its_bound_fails(weak, bound, valid):
+    keep(weak, "power-cut")
+    lost = weak.truly_lost["power-cut"]
+    line = f'accept."lost-write: power-cut in db" = {{ reason = "known", {bound.format(lost=lost, fewer=lost - 1)} }}'
+    assert judge(weak, f'{line}\naccept."not-recovered: power-cut in db" = "known"').valid is valid
+
+
+def test_losing_everything_is_within_no_number_of_seconds(tmp_path):
+    assessment = SimulatedAssessment(tmp_path).play("primary-isolation", lost=(0, 6))
+    results = judge(assessment, f'{ISOLATION} = {{ reason = "known", max_loss = "60s" }}')
+    assert results.valid is False
+    assert judge(assessment, get_accept_lines(results)).valid is True
+
+
+def test_an_accepted_finding_hides_no_undecided_checker(weak):
+    keep(weak, "primary-isolation").checkers["not-recovered"] = {"valid": "unknown", "reason": "not healed"}
+    assert judge(weak, f'{ISOLATION} = "known"').valid == "unknown"
+
+
+def test_an_accepted_crash_excuses_no_other(weak):
+    own = keep(weak, "primary-kill")
+    own.valid, own.broken, own.counts = False, ["unexpected-exit"], {"unexpected-exit": 1}
+    own.anomalies = [Anomaly("unexpected-exit", "n1 crashed", kind="connection refused")]
+    lines = get_accept_lines(judge(weak))
+    assert judge(weak, lines).valid is True
+    own.anomalies[0].kind = "segmentation fault"
+    assert judge(weak, lines).valid is False
+
+
+def test_one_file_serves_a_recording_too(tmp_path):
+    file = tmp_path / "accept.toml"
+    file.write_text(f'within = 9\naccept."race: orders in POST /orders" = "a"\n{ISOLATION} = {{ reason = "b", max_count = 5 }}')
+    assert list(load_accepted_rows(str(file))) == ["lost-write: primary-isolation in db"]
+    assert load_accepted(str(file), [])[1] == {"race: orders in POST /orders": "a"}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "accept = 1",
+        "accept.",
+        'acept.x = "a"',
+        'accept."lost-write: primary-kil in db" = "a"',
+        'accept."lost-write" = "a"',
+        'accept."not-recovered: power-cut in db" = { reason = "a", max_loss = 1 }',
+        *(f"{ISOLATION} = {value}" for value in ('" "', "true", "{ max_count = 1 }")),
+        *(
+            f'{ISOLATION} = {{ reason = "a", {bound} }}'
+            for bound in ("max_lost = 1", "max_count = -1", "max_loss = nan", 'max_loss = "2T"')
+        ),
+    ],
+)
+def test_a_mistake_in_the_file_is_refused_with_a_hint(weak, text):
+    with pytest.raises(UsageError) as refusal:
+        judge(weak, text)
+    assert "accept.toml" in refusal.value.seen and refusal.value.way_out

@@ -1,0 +1,181 @@
+"""An assessment's table comes first everywhere, and its folder serves the commands and programs that read any other run."""
+
+import json
+import shlex
+import shutil
+from xml.etree import ElementTree
+
+import pytest
+
+import splitbrain as sb
+from splitbrain.harness.cli.commands.heal_scope import select_run
+from splitbrain.harness.cli.stored_verdict import choose_history_run
+from splitbrain.harness.core.fixes import Fix, Override
+from splitbrain.harness.report.assessment.folder import finish_folder
+from splitbrain.harness.report.assessment.rows import UNTIL_BACK, format_progress, format_table
+from splitbrain.harness.report.kinds import make_report
+from splitbrain.harness.store.assessment import AssessedService, find_leading_part, write_assessment
+from testkit.harness.assessments import LOG_LINE, SAYS, SimulatedAssessment, simulate_weak_cluster
+from testkit.harness.stored_runs import HOSTILE_TEXT
+from tests.harness.foreign import get
+from tests.harness.junit_rules import find_violations
+from tests.harness.scripted_runs import run_cli
+
+ROWS = list(SAYS.values())[:5]
+
+
+def finish(assessment):
+    return finish_folder(assessment.folder, assessment.record, assessment.parts)
+
+
+@pytest.fixture(scope="module")
+def weak(tmp_path_factory):
+    assessment = simulate_weak_cluster(tmp_path_factory.mktemp("store"))
+    assessment.record.notes = ["a fresh copy was started"]
+    assessment.results = finish(assessment)
+    return assessment
+
+
+@pytest.mark.parametrize("command", ["show", "check", "explain"])
+def test_the_table_comes_first_and_no_finding_hides_another(weak, capsys, command):
+    code, out, err = run_cli(capsys, command, weak.folder.parent / "latest")
+    assert (code, err) == (1, "")
+    assert [line.strip().split("   ")[0] for line in out.splitlines()[2:7]] == ROWS
+    assert LOG_LINE in out and "it could destroy existing data" in out
+
+
+def test_notes_on_the_run_are_only_in_the_details(weak):
+    report = make_report(weak.results)
+    assert "fresh copy" not in report.format_run() and "fresh copy" in report.format_run(in_full=True)
+
+
+def test_a_broken_node_is_reported_with_its_row(weak):
+    assert LOG_LINE in format_progress(weak.results, weak.record.parts[-1])
+
+
+def test_a_narrow_terminal_loses_no_figure(weak):
+    lines = format_table(weak.results, 58)
+    assert max(map(len, lines)) <= 58
+    assert all(str(lost) in " ".join(lines) for lost in weak.truly_lost.values())
+
+
+def test_ci_gets_a_case_for_each_row_and_the_table(weak, tmp_path, capsys, monkeypatch):
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
+    run_cli(capsys, "check", weak.folder, "--junit", tmp_path / "junit.xml")
+    assert not find_violations(tmp_path / "junit.xml")
+    assert {case.get("name"): case[0].tag for case in ElementTree.parse(tmp_path / "junit.xml").iter("testcase")} == {
+        "db: replica-restart": "system-out",
+        "db: primary-stop": "skipped",
+        "db: primary-kill": "system-out",
+        "db: primary-isolation": "failure",
+        "db: power-cut": "failure",
+    }
+    first_lines = (tmp_path / "summary.md").read_text().splitlines()[:10]
+    assert all(says in "".join(first_lines) for says in ROWS)
+
+
+def test_the_indices_of_results_refer_to_the_history_beside_them(weak):
+    results = json.loads((weak.folder / "results.json").read_text())
+    own = sb.check(weak.folder / "history.jsonl").results
+    assert [each["ops"] for each in results["anomalies"] if "ops" in each] == [each.ops for each in own.anomalies]
+    assert own.counts["lost-write"] == max(weak.truly_lost.values())
+    for name in ("history.jsonl", "events.jsonl", "merged.log", "logs/n1/service.log"):
+        assert (weak.folder / name).read_bytes() == (find_leading_part(weak.folder) / name).read_bytes()
+
+
+def test_commands_that_need_one_history_get_a_part(weak, tmp_path, capsys):
+    assert "power-cut" in choose_history_run(weak.folder, "not-recovered").name
+    assert run_cli(capsys, "convert", weak.folder, tmp_path / "history.edn")[0] == 0
+    assert run_cli(capsys, "explain", weak.folder, "--minimize", "--patience", "0")[0] == 1
+    assert sb.check(weak.folder / "minimal.jsonl").results.broken == ["lost-write"]
+
+
+def test_healing_covers_every_part(weak):
+    assert select_run("latest", weak.folder.parent).run_ids == {"abc123", *(name[-6:] for name in weak.parts)}
+
+
+def test_a_check_applies_its_limits_to_every_part(weak):
+    results = sb.check(weak.folder, max_loss="5s", max_outage="2s").results
+    assert [row.valid for row in results.assessment] == [True, False, True, False]
+
+
+def test_a_limit_on_losses_applies_to_a_cache(tmp_path):
+    cache = SimulatedAssessment(tmp_path, AssessedService("db", "Redis", 3, cache='save ""')).play("power-cut", lost=(3, 5), down_s=8)
+    finish(cache)
+    assert sb.check(cache.folder).valid
+    assert sb.check(cache.folder, max_loss="0s").results.valid is False
+
+
+@pytest.mark.parametrize(("lost", "code"), [((0, 0), 2), ((5, 7), 1)])
+def test_a_killed_command_leaves_its_rows_but_no_pass(tmp_path, capsys, lost, code):
+    assessment = SimulatedAssessment(tmp_path).play("primary-isolation", lost=lost)
+    shown = run_cli(capsys, "show", assessment.folder)
+    assert shown[0] == code and SAYS["primary-isolation"] in shown[1]
+    assert find_leading_part(assessment.folder).parent.name == "parts"
+
+
+@pytest.mark.parametrize("name", ["../outside", "parts/../../outside", "{store}/outside", "parts/link", "parts/\0"])
+def test_a_part_outside_the_folder_is_not_read(tmp_path, name):
+    assessment = SimulatedAssessment(tmp_path).play("replica-restart")
+    finish(assessment)
+    shutil.copytree(find_leading_part(assessment.folder), tmp_path / "outside")
+    (assessment.folder / "parts/link").symlink_to(tmp_path / "outside")
+    assessment.record.leading = assessment.record.parts[0].folder = name.format(store=tmp_path)
+    write_assessment(assessment.folder, assessment.record)
+    assert sb.check(assessment.folder).unknown
+    assert find_leading_part(assessment.folder).resolve().is_relative_to(assessment.folder)
+
+
+def test_stored_results_that_lack_a_part_are_checked_again(weak, tmp_path, capsys):
+    file = shutil.copytree(weak.folder, tmp_path / "run") / "results.json"
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"parts": {}}))
+    code, out, err = run_cli(capsys, "show", file.parent)
+    assert (code, err) == (1, "") and LOG_LINE in out
+
+
+@pytest.mark.parametrize(
+    ("no_takeover", "harm", "said"),
+    [
+        ("it has no failover manager", {"down_s": 8}, "it has no failover manager"),
+        ("", {"down_s": 8}, "7 s"),
+        ("", {"down_s": 8, "takeover_s": 3}, "n2"),
+        ("it has no failover manager", {"down_s": 3, "takeover_s": 3}, ""),
+    ],
+)
+def test_the_time_that_a_node_was_kept_away_is_no_failover_time(tmp_path, no_takeover, harm, said):
+    assessment = SimulatedAssessment(tmp_path, AssessedService("db", "MariaDB", 3, no_takeover=no_takeover))
+    results = finish(assessment.play("primary-kill", **harm))
+    remark = dict(make_report(results).list_parts()).get("failover", "")
+    assert (UNTIL_BACK in format_table(results, 116)[1]) == bool(said) == bool(remark)
+    assert said in remark
+
+
+def test_a_fix_comes_with_its_caution_and_one_command(tmp_path):
+    assessment = SimulatedAssessment(tmp_path).play("power-cut", lost=(3, 5), down_s=8)
+    (own,) = assessment.parts.values()
+    own.fixes = [Fix("appendonly is no", "Set it"), Fix("clients do not wait", "Use WAIT")]
+    command = "splitbrain run --compose a.yaml,fix.yaml; echo more"
+    assessment.record.override = Override("fix.yaml", command, ["Set it"], {"Use WAIT": "it is the clients'"}, ["enable it first"])
+    parts = dict(make_report(finish(assessment)).list_parts())
+    assert all(text in parts["fix"] for text in ("Set it", "Use WAIT", "it is the clients'"))
+    assert parts["caution"] == "enable it first"
+    assert ";" not in list(shlex.shlex(parts["try the fix"], posix=True, punctuation_chars=True))
+
+
+@pytest.mark.parametrize("has_history", [True, False])
+def test_the_page_begins_with_the_table_and_keeps_names_as_text(tmp_path, has_history):
+    assessment = SimulatedAssessment(tmp_path, AssessedService(HOSTILE_TEXT, "Redis", 3)).play("power-cut", HOSTILE_TEXT, lost=(3, 5))
+    report = make_report(finish(assessment))
+    if not has_history:
+        shutil.rmtree(assessment.folder / "parts")
+    page = report.render_page()
+    assert page.partition("<main>")[2].lstrip().startswith('<section class="card" id="assessment">')
+    assert ('id="timeline"' in page) == has_history
+    assert "<img src=x" not in page and "\x1b" not in report.format_run(in_full=True)
+
+
+@pytest.mark.parametrize("url", ["/", "/run/{0}", "/compare?run={0}&run={0}"])
+def test_serve_shows_the_whole_assessment(weak, url):
+    status, body = get(weak.folder.parent, url.format(weak.folder.name))
+    assert status == 200 and make_report(weak.results).describe_headline() in str(body)
