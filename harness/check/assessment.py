@@ -14,7 +14,9 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from splitbrain.harness.check.assessed_row import NOT_PLAYED, judge_row
+from splitbrain.harness.check.fixes import list_open_risks
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.verdict import CUT_SHORT, SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, AssessmentRecord, Part, locate_part, read_assessment
@@ -61,7 +63,10 @@ def judge_assessment(folder: Path, record: AssessmentRecord, parts: Mapping[str,
     for part in record.parts:
         own = parts.get(part.folder)
         if own is not None and _has_row(part, own):
-            rows.append(judge_row(part, own, part.service in caches, record.accepted))
+            row = judge_row(part, own, part.service in caches, record.accepted)
+            if row.lost == 0 and part.service not in caches:
+                row.risks = _list_risks(folder, part, own)
+            rows.append(row)
         else:
             assessed.not_played.append(_explain_absence(part))
     ranked = sorted(rows, key=lambda row: _rank(row, record.leading), reverse=True)
@@ -89,6 +94,15 @@ def _has_row(part: Part, results: Results) -> bool:
     if results.valid is False:  # a violation stands, however its run ended
         return True
     return results.valid is not None and not part.not_played and not part.is_missing
+
+
+def _list_risks(folder: Path, part: Part, results: Results) -> list[Fix]:
+    """Return the settings by which a failure can lose writes, unless they are among its fixes already."""
+    run = locate_part(folder, part.folder)
+    if run is None or part.failure == EPISODES:
+        return []
+    named = {fix.action for fix in results.fixes}
+    return [risk for risk in list_open_risks(run, part.failure) if risk.action not in named]
 
 
 def _explain_absence(part: Part) -> Part:
@@ -159,7 +173,8 @@ def _combine_parts(folder: Path, rows: Sequence[AssessedRow], parts: Mapping[str
         results.availability += [replace(cost, part=mark) for cost in own.availability]
     results.counts = _add_counts(own.counts for own in played)
     results.broken = _unite([finding.type for finding in row.findings if finding.fails] for row in rows)
-    results.fixes = _unite(parts[row.part].fixes for row in rows if row.valid is False)
+    fixes = {(row.service, fix.says, fix.action): fix for row in rows if row.valid is False for fix in parts[row.part].fixes}
+    results.fixes = list(fixes.values())
     results.checkers = _combine_checkers(played)
     results.coverage = _combine_coverage(played)
     results.not_ = _unite(own.not_ for own in played)

@@ -48,7 +48,7 @@ def describe_findings(results: Results) -> Iterator[Part]:
     caches = [service for service in assessed.services if service.cache]
     yield "cache", [f"{cache.name} has {cache.cache}, so its losses fail nothing; with --max-loss 0s they do" for cache in caches]
     yield "failover", _describe_takeovers(results)
-    yield "known risk", _collect(results, lambda row, own: [risk.describe() for risk in row.risks])
+    yield "known risk", _collect(results, lambda row, own: _describe_risks(results, row))
     yield "episodes", list(_describe_episodes(results))
     yield "scope", _collect_standing(results, "scope")
     yield "note", [f'the accepted finding "{name}" did not occur' for name in assessed.unused]
@@ -71,6 +71,8 @@ def describe_advice(results: Results) -> Iterator[Part]:
     yield "fix", _collect(results, lambda row, own: _describe_fixes(results, row, own))
     override = get_assessed(results).override
     if override is not None and (failed or any(row.risks for row in rows)):
+        advised = {fix.action for fix in results.fixes}
+        yield "further fix", [f"{override.file} has this too: {action}" for action in override.applied if action not in advised]
         yield "caution", override.cautions
         yield "try the fix", [_quote_command(override.command)]
     hints = [reason.hint for row in rows if not lacks_only_time(row) for reason in row.reasons]
@@ -134,6 +136,12 @@ def _describe_doubts(row: AssessedRow, own: Results) -> list[str]:
 def _describe_accepted(row: AssessedRow, own: Results) -> Iterator[str]:
     yield describe_accepted_loss(own)
     yield from (f"{finding.type} ×{finding.count:,} ({finding.accepted})" for finding in row.findings if finding.accepted)
+
+
+def _describe_risks(results: Results, row: AssessedRow) -> list[str]:
+    """Describe a row's risks, without the advice that the fixes give anyway."""
+    advised = {fix.action for fix in results.fixes}
+    return [risk.says if risk.action in advised else risk.describe() for risk in row.risks]
 
 
 def _describe_lasting_primaries(row: AssessedRow, own: Results) -> list[str]:

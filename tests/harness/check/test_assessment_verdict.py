@@ -51,6 +51,8 @@ def test_each_row_has_the_figures_of_its_own_failure(weak):
 
 
 def test_the_released_fields_cover_all_parts(weak):
+    for own in weak.parts.values():
+        own.coverage["faults"] = {"kill": {"exercised": 1}}
     before = copy.deepcopy(weak.parts)
     results = judge(weak)
     lost = sum(weak.truly_lost.values())
@@ -58,7 +60,7 @@ def test_the_released_fields_cover_all_parts(weak):
     assert results.counts["lost-write"] == sum(counts.on_no_node for counts in results.at_end) == lost
     assert sum(cost.lost for cost in results.availability) == lost
     assert results.checkers["not-recovered"]["valid"] is False
-    assert results.coverage["faults"]["kill"]["exercised"] == 3
+    assert results.coverage["faults"]["kill"]["exercised"] == 4
     assert weak.parts == before
 
 

@@ -15,7 +15,7 @@ from splitbrain.harness.report.assessment.folder import finish_folder
 from splitbrain.harness.report.assessment.rows import UNTIL_BACK, format_progress, format_table
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.assessment import AssessedService, find_leading_part, write_assessment
-from testkit.harness.assessments import LOG_LINE, SAYS, SimulatedAssessment, simulate_weak_cluster
+from testkit.harness.assessments import LOG_LINE, SAYS, SimulatedAssessment, simulate_failure, simulate_weak_cluster
 from testkit.harness.stored_runs import HOSTILE_TEXT
 from tests.harness.foreign import get
 from tests.harness.junit_rules import find_violations
@@ -151,6 +151,16 @@ def test_the_time_that_a_node_was_kept_away_is_no_failover_time(tmp_path, no_tak
     assert said in remark
 
 
+def test_a_row_without_a_loss_names_the_risk_of_its_own_failure(tmp_path):
+    risk = {"mechanisms": ["power-cut"], "says": "appendfsync is everysec", "action": "Set it to always"}
+    assessment = SimulatedAssessment(tmp_path)
+    for failure in ("replica-restart", "power-cut"):
+        assessment.play(failure, run=simulate_failure(failure).emit(1, "risks", found=[{"risk": risk, "client": False, "nodes": ["n1"]}]))
+    results = finish(assessment)
+    assert [(row.valid, len(row.risks)) for row in results.assessment] == [(True, 0), (True, 1)]
+    assert risk["says"] in dict(make_report(results).list_parts())["known risk"]
+
+
 def test_a_fix_comes_with_its_caution_and_one_command(tmp_path):
     assessment = SimulatedAssessment(tmp_path).play("power-cut", lost=(3, 5), down_s=8)
     (own,) = assessment.parts.values()
@@ -177,5 +187,5 @@ def test_the_page_begins_with_the_table_and_keeps_names_as_text(tmp_path, has_hi
 
 @pytest.mark.parametrize("url", ["/", "/run/{0}", "/compare?run={0}&run={0}"])
 def test_serve_shows_the_whole_assessment(weak, url):
-    status, body = get(weak.folder.parent, url.format(weak.folder.name))
-    assert status == 200 and make_report(weak.results).describe_headline() in str(body)
+    body = get(weak.folder.parent, url.format(weak.folder.name))
+    assert make_report(weak.results).describe_headline() in body.decode()
