@@ -86,7 +86,7 @@ RunTarget = Annotated[
 ]
 Nemesis = Annotated[
     list[str],
-    value("FAULTS", "Random faults (partition,kill), or episodes (default, or default,-power). See `splitbrain list faults`."),
+    value("FAULTS", "Each ordinary failure alone (assess), episodes (default, or default,-power), or random faults (partition,kill)."),
 ]
 Schedule = Annotated[
     str,
@@ -149,7 +149,7 @@ def run(
     via: Via = "",
     keep_data: Annotated[bool, flag("--keep-data", "Do not delete the test data afterwards.", ATTACH)] = False,
     record: Annotated[bool, flag("--record", "Record your requests until you press Enter, instead of a command's.", RECORDING)] = False,
-    accept: Annotated[str, value("FILE", "TOML file with accepted findings, and tables to ignore.", group=RECORDING)] = "",
+    accept: Annotated[str, value("FILE", "TOML file with the accepted findings of an assessment or a recording.", group=CHECKING)] = "",
     scope: Annotated[str, value("NAME", "What to try: likely-races, races or all.", group=RECORDING)] = "all",
     shard: Annotated[str, value("I/N", "Try only the I-th of N parts, as one of N jobs in CI.", group=RECORDING)] = "",
     restore: Annotated[list[str], value("MOUNT", "Also overwrite this bind mount or external volume.", group=RECORDING)] = [],

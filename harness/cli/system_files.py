@@ -68,12 +68,13 @@ def apply_file_defaults(plan: Plan, explicit: Collection[str]) -> None:
     make_target(plan)  # a missing variable is reported before any container is inspected
 
 
-def print_expectations(plan: Plan) -> None:
+def print_expectations(plan: Plan, names_workload: bool = True) -> None:
     """Say what a run of a system file checks, where the user has left that open."""
     cls = load_target_class(plan.target)
     notes = [] if plan.consistency else [cls.promises[0].says]
-    if not plan.workload and cls.workloads[0] == "register":
+    is_open = names_workload and not plan.workload
+    if is_open and cls.workloads[0] == "register":
         notes.append("the workload is register, which tests `cas`; --workload write-once counts lost writes")
-    elif not plan.workload and "register" in cls.workload_options:
+    elif is_open and "register" in cls.workload_options:
         notes.append("the workload is write-once, which does not use `cas`; --workload register does")
     print_notices(f"note: {each}" for each in notes)

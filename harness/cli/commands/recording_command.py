@@ -20,7 +20,7 @@ def is_recording(options: Mapping[str, Any], explicit: set[str]) -> bool:
     """Return True if requests are to be recorded. Raise UsageError for an option of such a run in another one."""
     if options.get("record") or options.get("command") is not None:
         return True
-    if unused := sorted(explicit & OWN_OPTIONS):
+    if unused := sorted(explicit & OWN_OPTIONS - {"accept"}):
         raise UsageError(f"--{unused[0].replace('_', '-')} applies only to recorded requests", way_out=USAGE)
     return False
 

@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.cli.commands.assess_command import prepare_assessment_or_run
 from splitbrain.harness.cli.commands.check_command import check_junit_path, report_to_ci
 from splitbrain.harness.cli.commands.recording_command import build_recorded_run, is_recording
 from splitbrain.harness.cli.commands.scenario_command import build_scenario_run, find_suite
@@ -25,6 +26,7 @@ from splitbrain.harness.cli.system_files import is_plan_file, is_system_file, pr
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, UsageError
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.experiments import single_run
+from splitbrain.harness.experiments.assessment.playing import Assessment
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.copies import provide_copy
@@ -32,6 +34,7 @@ from splitbrain.harness.run.preparation.decision import Decision, decide
 from splitbrain.harness.run.preparation.facts import open_system
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import list_other_options
+from splitbrain.harness.store.assessment import find_leading_part
 from splitbrain.harness.store.kinds import CRASH_SWEEP, identify_run
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results, make_error_results
@@ -45,7 +48,8 @@ def run_command(options: Mapping[str, Any], explicit: set[str]) -> int:
 
 def _dispatch_run(options: Mapping[str, Any], explicit: set[str], resources: ExitStack) -> int:
     """Do the kind of run that the options ask for. A copy that it starts lasts as long as `resources`."""
-    run: single_run.Run | None
+    run: single_run.Run | Assessment | Decision
+    quiet, details = bool(options["quiet"]) or bool(options["json"]), bool(options["details"])
     try:
         given, options = options, {**options, "target": "URL"}  # a malformed URL must not be reported
         options, explicit = _separate_urls(given, explicit)
@@ -65,8 +69,11 @@ def _dispatch_run(options: Mapping[str, Any], explicit: set[str], resources: Exi
         elif (suite := find_suite(options, explicit)) is not None:
             run, plan = build_scenario_run(suite, options, explicit, resources), Plan(suite.source)
         else:
-            decision, commands_allowed = prepare_run(options, explicit, resources)
-            run, plan = None, decision.make_plan()
+            request, commands_allowed = _make_request(options, explicit)
+            run = prepare_assessment_or_run(request, options.get("accept", ""), quiet, resources)
+            plan = run.make_plan()
+            if is_system_file(request.plan.target):
+                print_expectations(request.plan, names_workload=isinstance(run, Decision))
             if "nodes" in explicit and not plan.attach and not plan.urls:
                 warn_about_node_count(plan)
     except SplitbrainError as error:
@@ -75,11 +82,11 @@ def _dispatch_run(options: Mapping[str, Any], explicit: set[str], resources: Exi
         )
         _report_no_verdict(partial_plan, str(error), options["junit"], bool(options["json"]))
         raise
-    quiet, details = bool(options["quiet"]) or bool(options["json"]), bool(options["details"])
     html, confirmed = not options.get("no_html"), bool(options.get("yes"))
-    if run is not None:
-        return report_run(partial(single_run.complete_run, run), plan, bool(options["json"]), details, options["junit"], html)
-    return run_and_report(plan, quiet, bool(options["json"]), commands_allowed, details, options["junit"], html, confirmed, decision)
+    if isinstance(run, Decision):
+        return run_and_report(plan, quiet, bool(options["json"]), commands_allowed, details, options["junit"], html, confirmed, run)
+    complete = run.play if isinstance(run, Assessment) else partial(single_run.complete_run, run)
+    return report_run(complete, plan, bool(options["json"]), details, options["junit"], html)
 
 
 def warn_about_node_count(plan: Plan) -> None:
@@ -99,6 +106,16 @@ def _separate_urls(options: Mapping[str, Any], explicit: set[str]) -> tuple[Mapp
 
 def prepare_run(options: Mapping[str, Any], explicit: set[str], resources: ExitStack) -> tuple[Decision, bool]:
     """Return the decision, and whether the commands in its schedule may run. A copy lasts as long as `resources`."""
+    request, commands_allowed = _make_request(options, explicit)
+    decision = decide(request, resources.enter_context(open_system(request)))
+    obtain_consent(decision)
+    if is_system_file(request.plan.target):
+        print_expectations(request.plan)
+    return decision, commands_allowed
+
+
+def _make_request(options: Mapping[str, Any], explicit: set[str]) -> tuple[Request, bool]:
+    """Return the request, and whether the commands in its schedule may run."""
     options, explicit = _expand_stored_run(options, explicit)
     target = str(options["target"])
     request = Request(
@@ -108,11 +125,7 @@ def prepare_run(options: Mapping[str, Any], explicit: set[str], resources: ExitS
         confirmed=bool(options.get("yes")),
         other_options=tuple(list_other_options(options, explicit)),
     )
-    decision = decide(request, resources.enter_context(open_system(request)))
-    obtain_consent(decision)
-    if is_system_file(request.plan.target):
-        print_expectations(request.plan)
-    return decision, bool(options["allow_commands"]) or not _is_replay(request.plan, target)
+    return request, bool(options["allow_commands"]) or not _is_replay(request.plan, target)
 
 
 def _expand_stored_run(options: Mapping[str, Any], explicit: set[str]) -> tuple[Mapping[str, Any], set[str]]:
@@ -123,6 +136,7 @@ def _expand_stored_run(options: Mapping[str, Any], explicit: set[str]) -> tuple[
         raise UsageError(f"{folder} is {CRASH_SWEEP.title}, which `search` repeats", way_out=hint)
     if not options["target"] or not (folder / "plan.toml").is_file():
         return options, explicit
+    folder = find_leading_part(folder)
     schedule = folder / "schedule.toml"  # a run that replays the steps of a spec has none
     # "folder" is not an option. It tells `plan_from_options` that the plan belongs to a stored run.
     options, explicit = {**options, "target": str(folder / "plan.toml")}, explicit | {"folder"}

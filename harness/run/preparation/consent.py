@@ -69,6 +69,9 @@ def _describe_detection(decision: Decision, system: SystemReport) -> Iterator[st
             yield f"note: {service.title} is a cluster of an unknown system, and is not tested; see docs/guides/any-system.md"
     members = ", ".join(f"{row.name} ({row.role or 'node'})" for row in system.nodes)
     yield f"{system.title}: {members}"
+    if system.entry_points and not plan.via:
+        proxy = system.entry_points[0].service
+        yield f"note: the load goes directly to the nodes; --via {proxy} sends it through {proxy}"
     if request.is_assessment:  # its table says what is left out
         return
     if not request.is_series:  # no `run` command is equivalent to a series

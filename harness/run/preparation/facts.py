@@ -12,6 +12,7 @@ import msgspec
 from splitbrain.harness.clusters.entry_points import parse_via
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
+from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.target_loading import load_target_class
@@ -25,6 +26,10 @@ from splitbrain.harness.store.plan import Plan, check_attach
 from splitbrain.harness.store.resolve import request_database
 
 PROJECT_HINT = "--compose FILE or PROJECT, --context NAME --namespace NAME, --label key=value or --containers a,b,c"
+_WITH_ALL_FEATURES = ScheduleCluster(
+    elections=True, has_controllers=True, hooks=frozenset({"membership", "maintenance"}), transfers_snapshots=True
+)
+SAMPLE_SYSTEMS = ((1.0, _WITH_ALL_FEATURES), (30.0, _WITH_ALL_FEATURES), (1.0, _WITH_ALL_FEATURES._replace(members=1)))
 
 
 class Facts(msgspec.Struct, frozen=True):
@@ -92,6 +97,23 @@ def _check_request(plan: Plan) -> None:
         find("workloads", plan.workload)
     for name in set(plan.nemesis) - {defaults.ASSESS, *defaults.NEMESIS_NAMES}:
         find("faults", name)
+    if plan.schedule:
+        _check_schedule(plan)
+
+
+def _check_schedule(plan: Plan) -> None:
+    """Raise UsageError for a mistake that does not depend on the system, whose failover time and features are not known yet."""
+    errors = []
+    for failover_s, cluster in SAMPLE_SYSTEMS:
+        request = ScheduleRequest(failover_s, plan.time_limit, seed=plan.seed, schedule=plan.schedule, own=plan.own_faults)
+        try:
+            find("schedules", "driver")(request, cluster)
+        except UsageError as error:
+            errors.append(error)
+        else:
+            return
+    if len({error.seen for error in errors}) == 1:
+        raise errors[0]
 
 
 def _identify_namespace(plan: Plan) -> None:

@@ -316,3 +316,12 @@ def test_a_run_records_the_members_that_it_does_not_test():
 def test_a_run_on_local_nodes_is_prepared_without_the_libraries_for_containers():
     program = "import sys, splitbrain.harness.cli.commands.run_command, splitbrain.harness.run.orchestrator; print(*sys.modules)"
     assert {"docker", "paramiko"}.isdisjoint(subprocess.check_output([sys.executable, "-P", "-c", program], text=True).split())
+
+
+def test_a_mistake_in_a_schedule_is_refused_before_a_copy_starts(project, monkeypatch, capsys):
+    monkeypatch.setattr(facts, "provide_copy", stop)
+    Path("lossy.toml").write_text('[[line]]\nat = "1s"\nfault = "loss"\ntarget = "db"\nchance = 0\n')
+    assert main(["run", *PLACES["copy"], "--schedule", "lossy.toml"]) == 254
+    assert "chance" in capsys.readouterr().err
+    Path("lossy.toml").write_text('[[line]]\nwhen = "node ready db"\nfault = "loss"\ntarget = "db"\nchance = 0.1\n')
+    assert prepare("run", *PLACES["copy"], "--schedule", "lossy.toml").compose_files

@@ -1,0 +1,98 @@
+"""Keeps the system fit for the next row of an assessment: it surveys it again, and replaces a copy that a row has changed."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import time
+from contextlib import ExitStack
+
+from msgspec.structs import replace
+
+from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.protocols.copies import CopyDiscarded
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.experiments.assessment.services import Service, list_services
+from splitbrain.harness.run.preparation.facts import Facts, inspect_selection, open_system
+from splitbrain.harness.run.preparation.request import Request
+from splitbrain.harness.run.preparation.survey import BROKEN_PREFIX, SystemReport
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.resolve import get_faulted_plan
+
+HEALTH_WAIT_S, HEALTH_POLL_S = 20.0, 1.0
+
+
+class Stage:
+    """The system on which the rows are played. `resources` must hold nothing but the `open_system` that gave the facts."""
+
+    def __init__(self, request: Request, facts: Facts, resources: ExitStack) -> None:
+        self._request, self._facts, self._resources = request, facts, resources
+        self.services = {service.name: service for service in list_services(request, facts)}
+
+    @property
+    def is_replaceable(self) -> bool:
+        """Whether a fresh system can be had."""
+        return not self._request.plan.is_borrowed
+
+    def renew(self) -> None:
+        """Replace the copy. Raise SplitbrainError if the new one does not start, or has other services."""
+        if not self._request.plan.compose_files:  # each run creates its own nodes
+            return
+        with contextlib.suppress(CopyDiscarded), self._resources.pop_all():
+            raise CopyDiscarded
+        plan = replace(self._request.plan, reuse_images=True, found_data=self._facts.located.found_data)
+        self._facts = self._resources.enter_context(open_system(replace(self._request, plan=plan)))
+        services = {service.name: service for service in list_services(self._request, self._facts)}
+        if missing := sorted(self.services.keys() - services.keys()):
+            raise SetupError(f"the fresh copy has no {missing[0]}", way_out="run it again")
+        self.services = services
+
+
+def await_health(service: Service) -> str:
+    """Survey a service until it is healthy and has all its nodes. Return what is wrong in the end, or ""."""
+    before = service.system
+    if before is None or not before.answered:  # each run surveys it in its own process, once it is ready
+        return ""
+    plan = get_faulted_plan(service.decide().make_plan())
+    deadline = time.monotonic() + scale_limit(HEALTH_WAIT_S) + (before.failover_s or 0.0)
+    while True:
+        try:
+            service.adopt_survey(_survey_healthy_system(plan, before))
+        except SplitbrainError as error:
+            if time.monotonic() >= deadline:
+                return error.seen
+            time.sleep(HEALTH_POLL_S)
+        else:
+            return ""
+
+
+def _survey_healthy_system(plan: Plan, before: SystemReport) -> SystemReport:
+    """Return a new report on the system. Raise SplitbrainError if it is unhealthy or incomplete."""
+    systems = inspect_selection(plan).systems
+    if len(systems) != 1:
+        raise SetupError("its servers are no longer one system" if systems else "none of its servers is running")
+    (system,) = systems
+    if system.wrong:
+        raise SetupError(system.wrong.removeprefix(BROKEN_PREFIX))
+    if len(system.nodes) < len(before.nodes):
+        absent = sorted({row.name for row in before.nodes} - {row.name for row in system.nodes})
+        raise SetupError(f"no server is running in {', '.join(absent)}")
+    return system
+
+
+def list_fixed_primaries(service: Service) -> list[str]:
+    """Return the service's primaries, unless its nodes are set up alike, so that it does not matter which of them leads.
+
+    A promoted Redis replica, for example, has its own persistence settings, and follows its old primary again after a restart.
+    """
+    if service.system is None:
+        return []
+    rows, containers = service.system.list_data_nodes(), service.facts.project.containers
+    set_ups = {_summarize_set_up(containers[row.node]) for row in rows if row.node in containers}
+    return [] if len(set_ups) == 1 else [row.name for row in rows if row.role == "primary"]
+
+
+def _summarize_set_up(container: Container) -> str:
+    """Return how a container is started, without the numbers that tell equal nodes apart."""
+    return re.sub(r"\d+", "", repr((container.command, sorted(container.env), sorted(container.files.values()))))
