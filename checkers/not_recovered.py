@@ -8,16 +8,21 @@ reports the same anomaly for an operation that never succeeds again although the
 The verdict is `unknown` if the final heal did not complete or left faults behind, because a node that is still affected by a fault, or that
 could not be killed or started, need not serve. So is that of a run by URL, which sees only its own connections and can start nothing;
 there, a server that the user's failover command has replaced (the event `retired`) need not come back. It is also unknown if the
-machine was overloaded for much of the wait.
+machine was overloaded for much of the wait, unless the node was stuck at an error: that is not slowness.
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any, ClassVar
 
+from splitbrain.harness.check.final_wait import FINAL_CUT_EVENT
+from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, format_fault_phrase, get_struck_nodes
 from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
 from splitbrain.harness.core.overload import OVERLOAD_HINT, is_wait_spoiled
+from splitbrain.harness.core.service import STUCK_EVENT
 from splitbrain.harness.core.urls import URL_CLUSTER
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
@@ -38,12 +43,7 @@ class NotRecovered:
         damaged = {node for event in context.events if event.get("event") == "may-exit" and event["for_good"] for node in event["nodes"]}
         damaged |= {node for event in context.events if event.get("event") == "retired" for node in event["nodes"]}
         anomalies = [
-            Anomaly(
-                "not-recovered",
-                f"{event['node']} did not recover within {event['waited_s']:g} s after all faults were healed "
-                f"({max(0.0, event['time'] / 1e9 - event['waited_s']):.1f} s into the run): {event['says']}",
-                witness={key: event[key] for key in ("node", "waited_s", "says")},
-            )
+            _describe_node(event, history, context)
             for event in context.events
             if event.get("event") == "not-recovered" and event["node"] not in damaged
         ]
@@ -55,7 +55,8 @@ class NotRecovered:
         if anomalies and any(event.get("event") == "cluster" and event.get("cluster") == URL_CLUSTER for event in context.events):
             headline = f"{', '.join(down_nodes)} did not serve at the end, and a run by URL cannot tell why"
             return Verdict.unknown("recovery-undecided", headline, anomalies[0].witness["says"])
-        if anomalies and _was_machine_overloaded(context):
+        is_any_stuck = any("line" in anomaly.witness for anomaly in anomalies)
+        if anomalies and not is_any_stuck and _was_machine_overloaded(context):
             headline = f"{', '.join(down_nodes)} did not recover in time, but the machine was overloaded"
             return Verdict.unknown("recovery-undecided", headline, anomalies[0].witness["says"], OVERLOAD_HINT)
         waits = [event for event in context.events if event.get("event") == "not-recovered"]
@@ -66,11 +67,50 @@ class NotRecovered:
             return Verdict(False, anomalies=anomalies, counts={"not-recovered": len(anomalies)})
         if not context.is_run:
             return Verdict(True)
+        if any(event.get("event") == FINAL_CUT_EVENT for event in context.events):
+            return Verdict.unknown("no-final-read", "the run was interrupted before it had checked the nodes and their data")
         if heal is None:
             return Verdict.unknown("not-healed", "the run ended before all faults were healed and every node was checked for recovery")
         if heal.type != OK:
             return Verdict.unknown("not-healed", "not all faults could be healed", str(heal.error))
         return Verdict(True)
+
+
+def _describe_node(event: Mapping[str, Any], history: History, context: CheckContext) -> Anomaly:
+    """Return the anomaly for an event `not-recovered`."""
+    node, witness = event["node"], {key: event[key] for key in ("node", "waited_s", "says")}
+    stuck: Mapping[str, Any] = next((each for each in context.events if each.get("event") == STUCK_EVENT and each["node"] == node), {})
+    fault = _find_breaking_fault(node, stuck.get("of"), history, context)
+    if fault is not None:
+        witness["after"] = format_fault_phrase(fault)
+    if stuck:
+        witness |= {"line": stuck["line"], "says": stuck["says"]}
+        after = f" after the {witness['after']}" if fault is not None else ""
+        return Anomaly("not-recovered", f"{node} never served again{after}: {stuck['says']}", witness=witness)
+    healed_s = max(0.0, event["time"] / 1e9 - event["waited_s"])
+    message = f"{node} did not recover within {event['waited_s']:g} s after all faults were healed ({healed_s:.1f} s into the run)"
+    if fault is not None:
+        message += f", and had not served since the {witness['after']}"
+    return Anomaly("not-recovered", f"{message}: {event['says']}", witness=witness)
+
+
+def _find_breaking_fault(node: str, noticed_after: int | None, history: History, context: CheckContext) -> FaultInterval | None:
+    """Return the fault after which the node was never seen to serve. One that singled it out goes before one that it only took part in."""
+    unanswered: list[int] = []
+    for event in context.events:
+        if event.get("event") == "rejoining" and node in event["nodes"]:
+            unanswered.append(event["of"])
+        elif event.get("event") == "rejoined" and event["node"] == node:
+            unanswered.clear()
+    try:
+        faults = [fault for fault in fault_intervals(history) if fault.invoked in unanswered or fault.invoked == noticed_after]
+    except HistoryError:  # other checkers report that
+        return None
+    if not faults:
+        return None
+    first = faults[0]
+    overlapping = [fault for fault in faults if first.end is None or fault.start <= first.end]
+    return next((fault for fault in overlapping if node in get_struck_nodes(fault.value)), first)
 
 
 def _was_machine_overloaded(context: CheckContext) -> bool:

@@ -12,6 +12,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, NamedTuple, NoReturn
 
+from splitbrain.harness.check.final_wait import FINAL_CUT_EVENT
 from splitbrain.harness.check.inside import read_inside
 from splitbrain.harness.check.node_changes import list_remaining_servers
 from splitbrain.harness.check.protocol import CheckContext, Model, Phase, known_models
@@ -361,6 +362,8 @@ def build_run_context(
 def extract_phases(events: Sequence[dict[str, Any]]) -> list[Phase]:
     """Return a run's phases with their times. The last one ends with the last event."""
     starts = [(event["phase"], event["time"]) for event in events if event["event"] == "phase"]
+    if any(event["event"] == FINAL_CUT_EVENT for event in events):  # what those reads lack may only be late
+        starts = [(name, start) for name, start in starts if name != "final"]
     last = max((event["time"] for event in events), default=0)
     ends = [*(start for _, start in starts[1:]), last][: len(starts)]  # a run may have been killed before its first event
     return [Phase(name, start, end) for (name, start), end in zip(starts, ends, strict=True)]

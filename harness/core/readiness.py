@@ -41,7 +41,7 @@ class EventSink(Protocol):
 
 async def await_ready(target: Target, cluster: Cluster, access: Callable[[str], Access], folder: Path) -> None:
     """Wait until all nodes are ready. After the target's `ready_timeout`, raise SetupError with a node's last reply."""
-    deadline = _start_ready_timeout(target)
+    deadline = start_ready_timeout(target)
     learner = asyncio.create_task(learn_starting_refusals(target, lambda: list(map(access, list_serving_nodes(target, cluster)))))
     try:
         not_ready = await _poll_all(target, cluster, access, deadline)
@@ -68,7 +68,7 @@ async def retry_hook(target: Target, name: str, cluster: Cluster, folder: Path) 
     """
     if getattr(type(target), name, None) in (None, getattr(Target, name)):
         return
-    deadline, last_error = _start_ready_timeout(target), "it did not return"
+    deadline, last_error = start_ready_timeout(target), "it did not return"
     had_all_exited = False
     while left_s := deadline.left():
         try:
@@ -113,7 +113,7 @@ async def _find_exits(cluster: Cluster) -> dict[str, int]:
 
 async def await_node(target: Target, cluster: Cluster, access: Access, limit_s: float) -> str:
     """Wait until one node is ready. Return "", or its last reply if the time limit passes."""
-    result = await _poll_until_ready(target, cluster, access, Deadline(limit_s, fixed=not _has_default_timeout(target)))
+    result = await _poll_until_ready(target, cluster, access, Deadline(limit_s, fixed=not has_default_timeout(target)))
     return "" if result is None else result[0]
 
 
@@ -129,7 +129,7 @@ async def await_recovery(
 
     With `grace_s`, give up once a majority of the nodes has been gone for that long, since the others cannot elect a primary.
     """
-    deadline = _start_ready_timeout(target)
+    deadline = start_ready_timeout(target)
     awaited: dict[str, str] = {}
     announcer = asyncio.create_task(_announce_awaited(awaited, deadline, events))
     try:
@@ -182,17 +182,17 @@ async def _announce_awaited(awaited: Mapping[str, str], deadline: Deadline, even
 
 async def find_still_down(target: Target, cluster: Cluster, access: Callable[[str], Access], nodes: Sequence[str]) -> list[str]:
     """Probe these nodes once more, briefly, and return those that are not ready."""
-    deadline = Deadline(min(LAST_TRY_S, float(target.opt["ready_timeout"]) / 10), fixed=not _has_default_timeout(target))
+    deadline = Deadline(min(LAST_TRY_S, float(target.opt["ready_timeout"]) / 10), fixed=not has_default_timeout(target))
     answers = await asyncio.gather(*(_poll_until_ready(target, cluster, access(node), deadline) for node in nodes))
     return [node for node, answer in zip(nodes, answers, strict=True) if answer is not None]
 
 
-def _start_ready_timeout(target: Target) -> Deadline:
+def start_ready_timeout(target: Target) -> Deadline:
     """Start the deadline for readiness. The default grows with the machine's load; one that the user set does not."""
-    return Deadline(float(target.opt["ready_timeout"]), fixed=not _has_default_timeout(target))
+    return Deadline(float(target.opt["ready_timeout"]), fixed=not has_default_timeout(target))
 
 
-def _has_default_timeout(target: Target) -> bool:
+def has_default_timeout(target: Target) -> bool:
     option = target.options.get("ready_timeout", BASE_OPTIONS["ready_timeout"])
     return bool(target.opt.get("ready_timeout") == option.default)
 

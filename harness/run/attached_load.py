@@ -67,7 +67,11 @@ class FailureWatch:
 
 async def is_any_server_full(target: Target, accesses: Sequence[Access]) -> bool:
     """Return whether a node is not ready because it has no connection left."""
-    probes = (asyncio.wait_for(call_hook(target.ready, access), scale_limit(PROBE_LIMIT_S)) for access in accesses)
+
+    async def probe(access: Access) -> str | None:  # if it is cancelled before it starts, no call is left unawaited
+        return await asyncio.wait_for(call_hook(target.ready, access), scale_limit(PROBE_LIMIT_S))
+
+    probes = map(probe, accesses)
     return any(SERVER_FULL.search(str(reply)) for reply in await asyncio.gather(*probes, return_exceptions=True))
 
 

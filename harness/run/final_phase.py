@@ -9,7 +9,7 @@ import time
 
 import msgspec
 
-from splitbrain.harness.check.final_wait import IN_SYNC, SUGGESTED_WAIT_S, FinalWaitResult
+from splitbrain.harness.check.final_wait import FINAL_CUT_EVENT, IN_SYNC, SUGGESTED_WAIT_S, FinalWaitResult
 from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
 from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
 from splitbrain.harness.core import generators as gen
@@ -108,6 +108,12 @@ class FinalPhase:
         """Stop comparing the replicas."""
         if self._watcher is not None:
             self._watcher.cancel()
+
+    def record_interruption(self) -> None:
+        """Record that the final reads were skipped or cut short, so that no verdict rests on them."""
+        self._events.emit(FINAL_CUT_EVENT, {})
+        if self._outages is not None:
+            self._events.emit(DOUBT_EVENT, msgspec.to_builtins(WriteDoubt(INCOMPLETE, "the final reads were interrupted")))
 
     def observe(self, op: Op) -> None:
         """Take note of a recorded op."""

@@ -5,6 +5,7 @@ They are separate because a fault ends with the completion of its heal, and a no
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -39,6 +40,7 @@ class HealWorker:
         self.lost: LostError | None = None
         self.unrecovered: frozenset[str] = frozenset()  # nodes that did not serve again
         self._evidence: HealEvidence | None = None
+        self._recovery: asyncio.Future[list[dict[str, Any]]] | None = None
 
     def list_remaining_ops(self) -> list[Any]:
         """Return the ops that have not been carried out yet."""
@@ -58,7 +60,9 @@ class HealWorker:
             evidence["tokens"] = {}
         value = {**op.value, "result": "healed" if evidence["healed"] else "failed", "evidence": evidence}
         if is_recovery(op):
-            value["not_recovered"] = await self.recover()
+            # Stopping the load abandons this op. When it is invoked again, it joins the same wait.
+            self._recovery = self._recovery or asyncio.ensure_future(self.recover())
+            value["not_recovered"] = await asyncio.shield(self._recovery)
             self.unrecovered = frozenset(str(entry["node"]) for entry in value["not_recovered"])
             self.healed_s = time.monotonic()
         why = "; ".join(evidence["left"]) or None
@@ -77,7 +81,9 @@ class HealWorker:
         """Do nothing: a nemesis has no client to replace."""
 
     async def close(self) -> None:
-        """Do nothing: the cluster closes the fault backend."""
+        """End the wait for the nodes. The cluster closes the fault backend."""
+        if self._recovery is not None:
+            self._recovery.cancel()
 
 
 def _make_failed_heal_evidence(why: str) -> HealEvidence:

@@ -151,7 +151,9 @@ class LiveView:
             self.phase, self.phase_since = event["phase"], event["time"]
             if self.text_only and not self.silent:
                 print(f"{event['time'] / 1e9:7.1f} s  {self._describe_phase()}: {event.get('says', '')}".rstrip(": "), flush=True)
-        elif kind in ("unexpected-exit", "not-recovered", "agent-lost"):
+        elif kind == "not-recovered":
+            self.say(f"{event['time'] / 1e9:7.1f} s  {event['node']} did not recover: {event['says']}")
+        elif kind in ("unexpected-exit", "agent-lost"):
             node, says = event.get("node", ""), event.get("says", "")
             self.notes.append(f"{event['time'] / 1e9:.1f} s {kind}: {says if says.startswith(node) else f'{node} {says}'}")
         elif kind in ANNOUNCED_EVENTS or (kind == "kubernetes" and event["reason"] in ("BackOff", "Deleted", "Replaced")):

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -24,6 +24,7 @@ from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.aliases import list_node_aliases
 from splitbrain.harness.core.durations import AssumedSeconds
 from splitbrain.harness.core.errors import Definite, SplitbrainError
+from splitbrain.harness.core.followers import is_built_in
 from splitbrain.harness.core.generators import Thread
 from splitbrain.harness.core.generators.bursts import stagger_in_bursts
 from splitbrain.harness.core.generators.spare_clients import SpareClients
@@ -44,6 +45,7 @@ from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.service import get_recovery_allowance_s
 from splitbrain.harness.core.system_files import FileTarget
+from splitbrain.harness.core.util.deadlines import run_until_stopped
 from splitbrain.harness.core.write_samples import IS_SAMPLING
 from splitbrain.harness.run.active_faults import ActiveFaults
 from splitbrain.harness.run.application import Application
@@ -59,6 +61,7 @@ from splitbrain.harness.run.episode_round import EndWhen, sleep_until
 from splitbrain.harness.run.fault_notices import announce_decisions
 from splitbrain.harness.run.final_phase import FinalPhase
 from splitbrain.harness.run.heal_worker import AWAIT_RECOVERY, HEAL_ALL, HealWorker, Recover, is_recovery
+from splitbrain.harness.run.health_watcher import HealthWatcher
 from splitbrain.harness.run.impatient_clients import ImpatientClients
 from splitbrain.harness.run.intentions import record_intentions
 from splitbrain.harness.run.interpreter import SECOND, Interpreter
@@ -71,7 +74,7 @@ from splitbrain.harness.run.progress_watcher import ProgressWatcher
 from splitbrain.harness.run.read_back import ReadBack
 from splitbrain.harness.run.reads_first import ReadsFirst, WriteGate
 from splitbrain.harness.run.rejoin_watcher import RejoinWatcher, probe_node
-from splitbrain.harness.run.settling import MIN_SETTLE_S, PendingFailovers, Settling
+from splitbrain.harness.run.settling import MIN_SETTLE_S, MIN_SINGLE_FAILURE_SETTLE_S, PendingFailovers, Settling
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.run.snapshot_watcher import SnapshotWatcher, list_snapshot_texts
 from splitbrain.harness.run.stalls import watch_stalls
@@ -87,6 +90,7 @@ POLLS_PER_FAILOVER, MIN_POLL_S = 12, 0.05  # for episodes, which scale with the 
 STORE_EVERY_NS = 2 * SECOND
 PHASES = ("", "healthy", "fault", "heal", "recover", "settle", "final")
 MAX_STEP_DOWN_S, AFTER_LOSS_S = 45.0, 1.5  # with an accepted loss: how long the load waits for a deposed primary, and then goes on
+HURRIED_HEAL_S = 2.0  # on an interrupted copy; the cluster's tear-down heals whatever takes longer
 SLACK_S = 120.0  # grace after healthy + time limit + settle; then everything is stopped, even if something hangs
 
 
@@ -132,6 +136,8 @@ class LoadDriver:
         self.primaries = PrimaryWatcher(running, events, self.active_faults, self.plan.seed)
         self.rejoins = RejoinWatcher(running, events, self.active_faults, self.primaries)
         events.listeners.append(self.rejoins.on_event)
+        self.health = HealthWatcher(running, events, self.active_faults, folder / "logs", setup.failover_s, workload.read_only)
+        events.listeners.append(self.health.on_event)
         self.progress = ProgressWatcher(running, self.active_faults, self.primaries, workload.read_only, events.now)
         self.pending_failovers = PendingFailovers(setup.failover_s)
         pool = WritePool(self.sparse_prefix, setup.load_target.passive_reads)
@@ -177,6 +183,7 @@ class LoadDriver:
         workers = self._create_workers(driver, recover)
         interpreter = Interpreter(workers, journal, clock=self.events.now, op_timeout_s=self.plan.op_timeout, observe=self._observe)
         self.impatient_clients = ImpatientClients(interpreter, self.clients)
+        await self._settle_disks()
         # Start the background tasks that notify the schedule of events, or end the load early.
         watchers = [asyncio.create_task(self._watch_primaries(interpreter))]
         watchers += [asyncio.create_task(self._watch_ready(node, interpreter)) for fact, node in driver.facts() if fact == "ready"]
@@ -185,12 +192,14 @@ class LoadDriver:
         if (SNAPSHOT_TAKEN, "") in driver.facts():
             snapshots = SnapshotWatcher(self.folder / "logs", list_snapshot_texts(self.target))
             watchers.append(asyncio.create_task(snapshots.watch(interpreter.notify)))
-        self.settling = Settling(max(MIN_SETTLE_S, self.target.settle_s), self.settle_s, lambda: self.healer.healed_s, self._check_settled)
+        self.settling = Settling(self._choose_least_settle_s(), self.settle_s, lambda: self.healer.healed_s, self._check_settled)
         watchers.append(asyncio.create_task(self.settling.watch()))
         watchers.append(asyncio.create_task(self._stop_on_interrupt()))
         if isinstance(self.workload, Workload) and self.workload.may_reconnect:
             restarts = ClientRestarts(self.clients, self.serving, self.primaries.claims.is_deposed)
             watchers.append(asyncio.create_task(restarts.watch(lambda: self.is_loading)))
+        if self._may_probe():
+            watchers.append(asyncio.create_task(self.health.watch(self._report_broken_node, self._end_faults)))
         watchers.append(asyncio.create_task(watch_stalls(self.events)))
         if self.plan.compose_files:
             watchers.append(asyncio.create_task(watch_overload(self.events)))
@@ -206,7 +215,9 @@ class LoadDriver:
             async with store_calls(self.plane, self.folder, self.events.now) if driver.recorded_calls else contextlib.nullcontext():
                 async with self.application.probe_database() if self.application else contextlib.nullcontext():
                     await self._run_load(interpreter, driver)
-                await self._run_final_reads(interpreter)
+                    await self._run_unless_hurried(partial(self._settle, interpreter))
+                if not await self._run_unless_hurried(partial(self._run_final_reads, interpreter)):
+                    self.final.record_interruption()
             self.events.emit("lag", msgspec.to_builtins(interpreter.summary()))
         finally:
             for watcher in watchers:
@@ -229,6 +240,38 @@ class LoadDriver:
     async def _stop_on_interrupt(self) -> None:
         await self.stop.wait()
         self.stop_load.set()
+
+    def _is_hurried(self) -> bool:
+        """Return whether the run was interrupted on a copy. That is about to be removed, so nobody needs it to recover."""
+        return self.stop.is_set() and bool(self.plan.compose_files)
+
+    async def _run_unless_hurried(self, step: Callable[[], Awaitable[None]]) -> bool:
+        """Run a step, and return whether it came to its end."""
+        if not self.plan.compose_files:
+            await step()
+            return True
+        return await run_until_stopped(step, self.stop)
+
+    def _report_broken_node(self, problem: str) -> None:
+        """End the episodes, which each assume a healthy system. Other schedules go on, since a later line may repair the node."""
+        if self.player is not None:
+            self._end_faults(problem)
+        elif self.current_phase == "fault":
+            self.view.say(problem)
+
+    def _end_faults(self, problem: str) -> None:
+        """Go on to the heal, because further faults would test nothing."""
+        if PHASES.index(self.current_phase) >= PHASES.index("heal") or self.stop_load.is_set():
+            return
+        self.view.say(f"ending the load: {problem}")
+        if not self.plan.failure:  # a single failure leaves nothing unplayed
+            self.events.emit("capped", {"says": f"the load ended early, at {self.events.now() / SECOND:.1f} s: {problem}"})
+        self.stop_load.set()
+
+    async def _await_health(self) -> str:
+        if problem := await self.health.await_suspects():
+            self._end_faults(problem)
+        return problem
 
     def _stop_stray_load(self, address: str, writes: int) -> None:
         """End a load that writes to a system at which the run was not pointed."""
@@ -304,7 +347,9 @@ class LoadDriver:
             for client in self.clients if is_paused else ():
                 client.reconnect()
 
-        unrecovered = await (recover_without_clients(recover(), are_in_the_way, pause) if self.plan.attach else recover())
+        is_formed_again = self.target.reforms and not self.plan.attach  # that may repair a node
+        recovery = self.health.await_recovery(recover(), may_give_up=not is_formed_again)
+        unrecovered = await (recover_without_clients(recovery, are_in_the_way, pause) if self.plan.attach else recovery)
         if self.is_loading and self.application is not None:
             unrecovered = [*unrecovered, *await self.application.await_recovery(self.primaries, self.view.say, self.stop_load)]
         if self.is_loading and not unrecovered and not self.fixed_load:
@@ -362,14 +407,13 @@ class LoadDriver:
         return access._replace(site=self.plane.site(access.site, node), timeout_s=max(access.timeout_s, self.final.extended_timeout_s))
 
     async def _run_load(self, interpreter: Interpreter, driver: Any) -> None:
-        """Run the load through the healthy, fault, heal and settle phases. After an interruption, only heal and settle."""
+        """Run the load through the healthy, fault, heal and settle phases. An interruption ends it at once."""
         plan, now = self.plan, self.events.now()
         self.start_ns = now + round(plan.healthy * SECOND)
         end_ns = self.start_ns + round(driver.time_limit_s * SECOND)
         self._enter_phase("healthy")
         driver.triggers.start(lambda: (self.events.now() - self.start_ns) / SECOND, interpreter.notify)
         fault_phase_timer = asyncio.get_running_loop().call_later(plan.healthy, self._enter_phase, "fault")
-        disk_sync = asyncio.create_task(self._settle_disks(plan.healthy / 2))
         load = self.routes.route_load(pace_load(self.workload, plan.rate, plan.seed, self.fixed_load)) if plan.rate else None
         if load is not None and self.setup.application is not None:
             load = SpareClients(load, plan.op_timeout)
@@ -397,7 +441,11 @@ class LoadDriver:
         with self._mark_load(), self._sample_writes(), self._play_episodes(interpreter, end_ns):
             await interpreter.run(load_and_faults, limit_s, self.stop_load)
         fault_phase_timer.cancel()
-        disk_sync.cancel()
+        if self._is_hurried() and HEAL_ALL in self.healer.list_remaining_ops():
+            await interpreter.run(_on_nemesis([HEAL_ALL]), HURRIED_HEAL_S, tune_gc=False)
+
+    async def _settle(self, interpreter: Interpreter) -> None:
+        """Finish whatever the load has left of healing, recovery and settling."""
         if remaining := self.healer.list_remaining_ops():  # the run was interrupted, perhaps during the heal, or the load ended first
             await interpreter.run(_on_nemesis(remaining), self.healer.limit_s + SLACK_S)
         if self.failures is not None and not (self.stop.is_set() or self.healer.lost) and (error := self.failures.find_error()) is not None:
@@ -419,10 +467,19 @@ class LoadDriver:
         """Return whether the nodes may be polled. By URL, each probe would be a login. A fixed load allows no further requests."""
         return not self.plan.urls and not self.fixed_load
 
+    def _choose_least_settle_s(self) -> float:
+        """Return for how long the system settles even if it shows that it has recovered."""
+        # A database whose reads repair nothing catches up only by replication, which its `in_sync` sees.
+        if self.plan.failure and self.target.passive_reads and is_built_in(self.target) and self.application is None:
+            return MIN_SINGLE_FAILURE_SETTLE_S
+        return max(MIN_SETTLE_S, self.target.settle_s)
+
     async def _check_settled(self) -> bool:
         """Return whether there is evidence that more time for settling would change nothing."""
         if self.application is not None and self.healer.unrecovered.intersection(self.application.nodes):
             return True  # the database has served throughout the wait for it
+        if self.health.has_given_up:
+            return not self._has_deposed_primary()  # the others have settled while the broken nodes were watched
         if not self._may_probe() or self.healer.unrecovered or self.rejoins.is_waiting() or self.current_phase != "settle":
             return False
         if self.primaries.has_groups:  # a group that the run does not follow may still have two leaders
@@ -451,6 +508,7 @@ class LoadDriver:
             has_deposed_primary=self._has_deposed_primary,
             has_absent_nodes=self.rejoins.is_waiting,
             has_served=self.progress.has_served,
+            await_health=self._await_health,
         )
         if self.application is not None:
             stage = stage._replace(await_application=partial(self.application.await_calm, self.primaries, self.view.say, self.stop_load))
@@ -485,9 +543,8 @@ class LoadDriver:
         if not self.stop.is_set():
             await self.rejoins.probe_last_time()
 
-    async def _settle_disks(self, after_s: float) -> None:
-        """Sync the disks, so that the first power cut does not lose what the set-up wrote."""
-        await asyncio.sleep(after_s)
+    async def _settle_disks(self) -> None:
+        """Sync the disks, so that a power cut does not lose what the set-up wrote. Under load, a sync could itself tear a growing file."""
         with contextlib.suppress(SplitbrainError):
             await self.cluster.plane.settle_disks()
 
@@ -521,6 +578,7 @@ class LoadDriver:
         if self.is_sampling:
             self.sampler.pool.observe(op)
         self.progress.observe(op)
+        self.health.observe(op)
         if self.player is not None:
             self.player.observe(op)
         if op.is_client:
@@ -530,6 +588,7 @@ class LoadDriver:
         self.impatient_clients.observe(op)
         for lifted in self.active_faults.observe(op):
             self.pending_failovers.note_lifted(lifted)
+            self.health.note_lifted(lifted)
             if self.application is not None:
                 self.application.recovery.note_fault()
             if self._may_probe():

@@ -28,7 +28,7 @@ from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.target import Access, Node, Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.readiness import await_ready, await_recovery, find_still_down, retry_hook, run_while_majority_lives
-from splitbrain.harness.core.service import get_recovery_allowance_s
+from splitbrain.harness.core.service import STUCK_EVENT, get_recovery_allowance_s
 from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN, Deadline, measure_slowdown, scale_limit
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import label_nodes_in_error
@@ -85,6 +85,7 @@ class _Orchestrator:
         self.view.label, self.view.stale_reads.key_prefix = choose_run_label(plan, setup.target), f"{run_id}-"
         self.events.listeners.append(self.view.on_event)
         self.events.listeners.append(self._print_warning)
+        self.events.listeners.append(self._retire_stuck_node)
         self.stop = asyncio.Event()
         self.not_recovered: list[str] | None = None  # None until the nodes were asked after the final heal
         self.interrupted = self.holding = self.came_up = False
@@ -168,7 +169,8 @@ class _Orchestrator:
             os._exit(EXIT_INTERRUPTED)
         self.interrupted = True
         self.events.emit("interrupted", {"signal": int(signal_number)})
-        self.view.say("interrupted: healing, final reads, then the verdict on what was recorded; interrupt again to stop immediately")
+        steps = "healing" if self.plan.compose_files else "healing, final reads"
+        self.view.say(f"interrupted: {steps}, then the verdict on what was recorded; interrupt again to stop immediately")
         self.stop.set()
 
     async def _bring_cluster_up(self) -> None:
@@ -241,7 +243,8 @@ class _Orchestrator:
                 await self._run_until_host_is_lost(load_driver.run(self._await_recovery))
         finally:
             clock_task.cancel()
-        await self._record_metrics()
+        if not self.interrupted:
+            await self._record_metrics()
 
     def _announce_unused_nodes(self, proxies: Collection[str] = ()) -> None:
         """Say which nodes get no load, and which faults they get. `proxies` are those that carry the load."""
@@ -352,6 +355,12 @@ class _Orchestrator:
         self.not_recovered = [entry["node"] for entry in unrecovered]
         self.cluster.retire(self.not_recovered)
         return unrecovered
+
+    def _retire_stuck_node(self, event: Mapping[str, Any]) -> None:
+        """Take note of a node for which the wait for recovery was ended early."""
+        if event["event"] == STUCK_EVENT and event["node"] not in (self.not_recovered or ()):
+            self.not_recovered = [*(self.not_recovered or ()), event["node"]]
+            self.cluster.retire(self.not_recovered)
 
     async def _record_serving_nodes(self) -> None:
         """Tell an attached cluster which nodes are serving now, so that it can report those that the run leaves down."""

@@ -15,6 +15,7 @@ from splitbrain.harness.core import generators as gen
 from splitbrain.harness.run.active_faults import ActiveFault
 
 MIN_SETTLE_S = 3.0
+MIN_SINGLE_FAILURE_SETTLE_S = 1.5
 QUIET_SHARE = 1 / 3
 MIN_STEP_S = 1e-6  # less is a rounding error, and sleeping for it may not advance the clock
 STEP_S, CHECK_EVERY_S = 0.1, 0.5

@@ -7,6 +7,7 @@ came sooner could make it the primary again. The calm ends on what the system do
 
 The calm has three steps, each with a time limit. It waits for the affected nodes to rejoin. It then waits for a few acknowledged writes,
 and for a deposed primary to give up its role. If the run has had too small a share of its healthy rate of writes, it waits for more.
+No episode begins while a node seems to be broken.
 """
 
 from __future__ import annotations
@@ -130,6 +131,9 @@ class EpisodePlayer:
     async def _play_episode(self, position: int, failover_s: float) -> None:
         """Play one episode with this T, and then the calm after it."""
         slot, stage = self._slots[position], self._stage
+        if stage.await_health is not None and (problem := await stage.await_health()):
+            self.end_after_episode(problem)
+            return
         seed = Random(f"{self._context.seed} episode {len(self._played)}").getrandbits(32)
         lines = slot.episode.parse_lines(self._context._replace(failover_s=failover_s, seed=seed))
         slot.nodes_by_line.clear()
@@ -177,6 +181,9 @@ class EpisodePlayer:
             self.end_after_episode(problem)
             return
         await wait_until(has_recovered, max(MIN_RECOVERY_WAIT_S, MAX_RECOVERY_WAIT_T * failover_s))
+        is_round_over = self._is_single_round and len(set(self._played)) == len(self._slots)
+        if is_round_over and self._writes.count >= OPENING_WRITES + CALM_WRITES:
+            return
         # Faults find nothing without writes to lose. So a run that has had too few gets a longer calm.
         recovery_s = (stage.now() - began_ns) / SECOND
         await wait_until(has_enough_writes, recovery_s + MAX_EXTRA_CALM_T * failover_s)

@@ -205,10 +205,7 @@ class Mariadb(SqlDatabase):
             if (group_member := await read_member(connection)) is not None:
                 return f"it {group_member.problem}" if group_member.problem else None
             replica_status = await topology.read_replica_status(connection) or {}
-        running = replica_status.get("Slave_IO_Running", "Yes") == "Yes" == replica_status.get("Slave_SQL_Running", "Yes")
-        return (
-            None if running else f"the replica is not replicating from the primary: {replica_status.get('Last_IO_Error') or 'connecting'}"
-        )
+        return topology.explain_not_replicating(replica_status)
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the node has everything that the writable nodes had when they were queried, else what it lacks."""

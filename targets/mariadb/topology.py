@@ -125,3 +125,15 @@ async def find_primaries(site: Site, options: Mapping[str, Any]) -> list[Node]:
             return not await is_follower(connection)
 
     return await filter_servers(site, options, ROLE_TIMEOUT_S, is_primary)
+
+
+def explain_not_replicating(status: Mapping[str, Any]) -> str | None:
+    """Return why a replica with this status does not replicate, or None if it does. A thread that has stopped does not retry."""
+    states = {thread: status.get(f"Slave_{thread}_Running", "Yes") for thread in ("IO", "SQL")}
+    if stopped := [thread for thread, state in states.items() if state == "No"]:
+        errors = [str(error) for thread in stopped if (error := status.get(f"Last_{thread}_Error"))]
+        threads = "its IO and SQL threads are" if len(stopped) > 1 else f"its {stopped[0]} thread is"
+        return f"replication has stopped: {'; '.join(errors) or f'{threads} not running'}"
+    if states["IO"] != "Yes":
+        return f"the replica is not replicating from the primary: {status.get('Last_IO_Error') or 'connecting'}"
+    return None

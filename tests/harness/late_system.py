@@ -108,13 +108,14 @@ class Run:
         self.nodes = {f"n{index + 1}": Node(f"n{index + 1}", index) for index in range(nodes)}
         context = WorkloadContext(list(self.nodes), 3, "", dict(options), self.plan.consistency, 1, is_promised=True)
         self.workload = find("workloads", workload)(context)
-        self.target = type("Late", (target,), {"client_class": lambda _: client})({"ready_timeout": 120, "T": 1.0, "store": store})
+        self.target = type("Late", (target,), {"client_class": lambda _: client})({"ready_timeout": 30.0, "T": 1.0, "store": store})
         virtual_time.run(lambda: self._drive(beside))
         self.history = read_history(folder / "history.jsonl")
 
     async def _drive(self, beside):
         self.events, self.stop = EventLog(self.folder / "events.jsonl"), asyncio.Event()
         cluster = with_defaults(SimpleNamespace(nodes=list(self.nodes.values()), plane=PartitioningBackend()), ClusterDefaults)
+        self.cluster = cluster
         running = Running(self.target, cluster, lambda name: Access(self.nodes[name], cluster, self.target.opt, 1.0))
         setup = Setup(self.plan, self.target, type(self.workload), {}, type(cluster), list(self.nodes))
         view = SimpleNamespace(on_op=lambda op: None, say=self.said.append)

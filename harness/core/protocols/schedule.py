@@ -89,6 +89,7 @@ class EpisodeStage(NamedTuple):
     has_absent_nodes     returns whether a node has not rejoined since a fault
     has_served           returns whether the primary has served for long enough since the last fault
     await_application    if the load goes to an application: waits for it to recover, and returns "" or why no episode may follow
+    await_health         waits for nodes that may be broken, and returns "" or why no episode may begin
     """
 
     start_ns: int
@@ -102,3 +103,4 @@ class EpisodeStage(NamedTuple):
     has_absent_nodes: Callable[[], bool]
     has_served: Callable[[], bool] = lambda: False
     await_application: Callable[[], Awaitable[str]] | None = None
+    await_health: Callable[[], Awaitable[str]] | None = None

@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import os
 import time
-from collections.abc import Awaitable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, TypeVar
 
 from splitbrain.harness.core.errors import UsageError
@@ -89,6 +89,24 @@ class Deadline:
         with contextlib.suppress(asyncio.CancelledError, Exception):
             await task
         return False
+
+
+async def run_until_stopped(step: Callable[[], Awaitable[None]], stop: asyncio.Event) -> bool:
+    """Run a step, and cancel it once `stop` is set. Return whether it came to its end."""
+    if stop.is_set():
+        return False
+    task, stopped = asyncio.ensure_future(step()), asyncio.ensure_future(stop.wait())
+    futures: list[asyncio.Future[Any]] = [task, stopped]
+    try:
+        await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        stopped.cancel()
+        while task.cancel():  # wait_for drops a cancellation that coincides with its result
+            await asyncio.wait([task], timeout=1)
+    if task.cancelled():
+        return False
+    task.result()
+    return True
 
 
 async def finish_all(steps: Iterable[Awaitable[Any]]) -> None:
