@@ -60,6 +60,7 @@ from splitbrain.harness.run.early_end import EarlyEnd
 from splitbrain.harness.run.episode_round import EndWhen, sleep_until
 from splitbrain.harness.run.fault_notices import announce_decisions
 from splitbrain.harness.run.final_phase import FinalPhase
+from splitbrain.harness.run.first_write_sync import FirstWriteSync, HeldLoad
 from splitbrain.harness.run.heal_worker import AWAIT_RECOVERY, HEAL_ALL, HealWorker, Recover, is_recovery
 from splitbrain.harness.run.health_watcher import HealthWatcher
 from splitbrain.harness.run.impatient_clients import ImpatientClients
@@ -143,6 +144,7 @@ class LoadDriver:
         pool = WritePool(self.sparse_prefix, setup.load_target.passive_reads)
         self.sampler = WriteSampler(pool, self._make_sampling_workers, events, self.plan.op_timeout)
         self.is_sampling = False
+        self.first_write = FirstWriteSync(workload.read_only)
         self.read_back = ReadBack()
         self.stray_load = StrayLoadWatch(self.cluster, workload.read_only, self._stop_stray_load)
         self.early_end = EarlyEnd(folder, events, view)
@@ -175,6 +177,7 @@ class LoadDriver:
             await self.plane.start_relay()
         # Record what the run is meant to exercise. The checkers later compare that with what happened.
         self.events.emit("faults", {"faults": driver.possible(mechanisms)})
+        self.may_cut_power = "power" in driver.possible(mechanisms)
         load_target = self.loaded.target
         self.events.emit("failover", {"T": self.setup.failover_s, "settle_s": self.settle_s, "promised_s": load_target.majority_outage_s})
         record_intentions(self.events, self.setup, self.workload, driver, elections, member_count)
@@ -184,32 +187,7 @@ class LoadDriver:
         interpreter = Interpreter(workers, journal, clock=self.events.now, op_timeout_s=self.plan.op_timeout, observe=self._observe)
         self.impatient_clients = ImpatientClients(interpreter, self.clients)
         await self._settle_disks()
-        # Start the background tasks that notify the schedule of events, or end the load early.
-        watchers = [asyncio.create_task(self._watch_primaries(interpreter))]
-        watchers += [asyncio.create_task(self._watch_ready(node, interpreter)) for fact, node in driver.facts() if fact == "ready"]
-        evidence = [fact for fact, _ in driver.facts() if fact in (SERVED, RECOVERED) and self._may_probe()]
-        watchers += [asyncio.create_task(self.progress.watch(fact, interpreter.notify)) for fact in evidence]
-        if (SNAPSHOT_TAKEN, "") in driver.facts():
-            snapshots = SnapshotWatcher(self.folder / "logs", list_snapshot_texts(self.target))
-            watchers.append(asyncio.create_task(snapshots.watch(interpreter.notify)))
-        self.settling = Settling(self._choose_least_settle_s(), self.settle_s, lambda: self.healer.healed_s, self._check_settled)
-        watchers.append(asyncio.create_task(self.settling.watch()))
-        watchers.append(asyncio.create_task(self._stop_on_interrupt()))
-        if isinstance(self.workload, Workload) and self.workload.may_reconnect:
-            restarts = ClientRestarts(self.clients, self.serving, self.primaries.claims.is_deposed)
-            watchers.append(asyncio.create_task(restarts.watch(lambda: self.is_loading)))
-        if self._may_probe():
-            watchers.append(asyncio.create_task(self.health.watch(self._report_broken_node, self._end_faults)))
-        watchers.append(asyncio.create_task(watch_stalls(self.events)))
-        if self.plan.compose_files:
-            watchers.append(asyncio.create_task(watch_overload(self.events)))
-        watchers.append(asyncio.create_task(self._find_backends(self.plan.healthy / 2)))
-        watchers += [asyncio.create_task(self._stop_at_cap())] if self.plan.urls else []
-        watchers += [asyncio.create_task(self.failures.stop_if_hopeless(self.stop_load))] if self.failures is not None else []
-        if self.application is not None and not isinstance(self.loaded.target, FileTarget) and can_sample(self.workload):
-            watchers.append(asyncio.create_task(self.read_back.watch(self._make_sampling_workers, self.plan.healthy, self.stop_load)))
-        if self.plan.stop_on_anomaly:
-            watchers.append(asyncio.create_task(self.early_end.stop_on_violation(self.stop_load)))
+        watchers = self._start_watchers(interpreter, driver)
         self.final.start()
         try:
             async with store_calls(self.plane, self.folder, self.events.now) if driver.recorded_calls else contextlib.nullcontext():
@@ -236,6 +214,37 @@ class LoadDriver:
                 self.events.emit("idle-line", fields)
         if self.healer.lost is not None:
             raise self.healer.lost
+
+    def _start_watchers(self, interpreter: Interpreter, driver: Any) -> list[asyncio.Task[None]]:
+        """Start the background tasks that notify the schedule of events, or end the load early."""
+        watchers = [asyncio.create_task(self._watch_primaries(interpreter))]
+        watchers += [asyncio.create_task(self._watch_ready(node, interpreter)) for fact, node in driver.facts() if fact == "ready"]
+        evidence = [fact for fact, _ in driver.facts() if fact in (SERVED, RECOVERED) and self._may_probe()]
+        watchers += [asyncio.create_task(self.progress.watch(fact, interpreter.notify)) for fact in evidence]
+        if (SNAPSHOT_TAKEN, "") in driver.facts():
+            snapshots = SnapshotWatcher(self.folder / "logs", list_snapshot_texts(self.target))
+            watchers.append(asyncio.create_task(snapshots.watch(interpreter.notify)))
+        self.settling = Settling(self._choose_least_settle_s(), self.settle_s, lambda: self.healer.healed_s, self._check_settled)
+        watchers.append(asyncio.create_task(self.settling.watch()))
+        watchers.append(asyncio.create_task(self._stop_on_interrupt()))
+        if isinstance(self.workload, Workload) and self.workload.may_reconnect:
+            restarts = ClientRestarts(self.clients, self.serving, self.primaries.claims.is_deposed)
+            watchers.append(asyncio.create_task(restarts.watch(lambda: self.is_loading)))
+        if self._may_probe():
+            watchers.append(asyncio.create_task(self.health.watch(self._report_broken_node, self._end_faults)))
+        if self.may_cut_power:
+            watchers.append(asyncio.create_task(self.first_write.watch(self._settle_disks, self.plan.healthy)))
+        watchers.append(asyncio.create_task(watch_stalls(self.events)))
+        if self.plan.compose_files:
+            watchers.append(asyncio.create_task(watch_overload(self.events)))
+        watchers.append(asyncio.create_task(self._find_backends(self.plan.healthy / 2)))
+        watchers += [asyncio.create_task(self._stop_at_cap())] if self.plan.urls else []
+        watchers += [asyncio.create_task(self.failures.stop_if_hopeless(self.stop_load))] if self.failures is not None else []
+        if self.application is not None and not isinstance(self.loaded.target, FileTarget) and can_sample(self.workload):
+            watchers.append(asyncio.create_task(self.read_back.watch(self._make_sampling_workers, self.plan.healthy, self.stop_load)))
+        if self.plan.stop_on_anomaly:
+            watchers.append(asyncio.create_task(self.early_end.stop_on_violation(self.stop_load)))
+        return watchers
 
     async def _stop_on_interrupt(self) -> None:
         await self.stop.wait()
@@ -419,6 +428,8 @@ class LoadDriver:
             load = SpareClients(load, plan.op_timeout)
         if load is not None and not self.fixed_load and should_read_first(plan, self.workload):
             load = ReadsFirst(WriteGate(self.workload.read_only, self.events.emit), load)
+        if load is not None and self.may_cut_power:
+            load = HeldLoad(self.first_write, load)
         if load is not None and self.fixed_load:
             load = gen.time_limit(plan.healthy + plan.time_limit, load)
         # The main nemesis thread's script: wait out the faults, heal, and then let the load continue for part of the settling.
@@ -544,7 +555,7 @@ class LoadDriver:
             await self.rejoins.probe_last_time()
 
     async def _settle_disks(self) -> None:
-        """Sync the disks, so that a power cut does not lose what the set-up wrote. Under load, a sync could itself tear a growing file."""
+        """Sync the disks, so that a power cut does not lose what the set-up wrote."""
         with contextlib.suppress(SplitbrainError):
             await self.cluster.plane.settle_disks()
 

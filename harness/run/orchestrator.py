@@ -169,7 +169,8 @@ class _Orchestrator:
             os._exit(EXIT_INTERRUPTED)
         self.interrupted = True
         self.events.emit("interrupted", {"signal": int(signal_number)})
-        steps = "healing" if self.plan.compose_files else "healing, final reads"
+        self.cluster.is_hurried = bool(self.plan.compose_files)
+        steps = "healing" if self.cluster.is_hurried else "healing, final reads"
         self.view.say(f"interrupted: {steps}, then the verdict on what was recorded; interrupt again to stop immediately")
         self.stop.set()
 

@@ -13,6 +13,9 @@ class FakeFaultBackend:
     async def mechanisms(self):
         return {}
 
+    async def settle_disks(self):
+        pass
+
     async def heal(self, closing=False):
         self.begun += 1
         step = self.heals.pop(0)

@@ -82,8 +82,9 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
         if self._health is None:
             return
         ended = [node for node in self.nodes if node.name in self.finished or self._containers.is_stopped(node)]
+        skipped = {node.label for node in (*ended, *self.former_nodes)}
         try:
-            broken = await asyncio.to_thread(self._health.find_broken, {node.label for node in (*ended, *self.former_nodes)})
+            broken = await asyncio.to_thread(self._health.find_broken, skipped, lambda: self.is_hurried)
         except SplitbrainError as error:  # the clean-up must go on
             self.spec.emit("untested", {"says": f"the containers' health after the run is unknown: {error.seen}"})
             return

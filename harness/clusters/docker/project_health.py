@@ -10,7 +10,7 @@ import contextlib
 import copy
 import threading
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor, wait
 
 from docker.errors import NotFound
@@ -58,12 +58,12 @@ class ProjectHealth:
         if policy.get("Name") in (None, "", "no"):
             self._exits[name] = f"exited with code {code}, and had to be restarted"
 
-    def find_broken(self, skipped: Collection[str] = ()) -> dict[str, str]:
+    def find_broken(self, skipped: Collection[str] = (), is_hurried: Callable[[], bool] = lambda: False) -> dict[str, str]:
         """Return container -> what is wrong with it now. `skipped` are those that are meant to be down."""
         self._run_ended.set()
         names = [name for name in self._before if name not in skipped]
         with self._engine.translate_errors("checking the containers' health"), self._make_pool() as pool:
-            problems = dict(zip(names, pool.map(self._await_recovery, names), strict=True))
+            problems = dict(zip(names, pool.map(lambda name: self._await_recovery(name, is_hurried), names), strict=True))
         return self._exits | {name: problem for name, problem in problems.items() if problem}
 
     def _make_pool(self) -> ThreadPoolExecutor:
@@ -86,10 +86,10 @@ class ProjectHealth:
                 return False
         return True
 
-    def _await_recovery(self, name: str) -> str:
-        """Return "" as soon as the container is as well as it was, or else its problem."""
+    def _await_recovery(self, name: str, is_hurried: Callable[[], bool]) -> str:
+        """Return "" as soon as the container is as well as it was, or if there is no time to tell. Otherwise return its problem."""
         deadline = Deadline(RECOVERY_S, fixed=True)
-        while True:
+        while not is_hurried():
             inspected = self._inspect(name)
             if inspected is None:
                 return "was removed"
@@ -100,6 +100,7 @@ class ProjectHealth:
             if not problem or not deadline.left():
                 return problem
             time.sleep(RETRY_INTERVAL_S)
+        return ""
 
     def _diagnose(self, name: str, inspected: Inspected) -> str:
         """Return the present problem of a container that Docker keeps running, or ""."""

@@ -177,6 +177,7 @@ class ClusterDefaults(Defaults, Protocol):
     command_variables: Mapping[str, str] = EMPTY_ENV  # what a user's command on the controller needs to address this cluster
     former_nodes: Sequence[Node] = ()  # those that were removed during the run, and so are no longer in `nodes`
     editor: NodeEditor | None = None  # only a disposable copy has one
+    is_hurried: bool = False  # set by an interrupted run on a copy: `down` then waits for nothing to recover
     needs_tidying: bool = True  # cleared by an attached run that ends before its first write
     needs_application_tidying: bool = False  # set before the first write through `ClusterSpec.application`
     serves: Mapping[str, bool] = MappingProxyType({})  # set by an attached run: whether each node was serving at the end

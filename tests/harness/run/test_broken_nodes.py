@@ -11,6 +11,7 @@ import pytest
 
 from splitbrain.harness.check.intervals import fault_intervals
 from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.run.attached_load import is_any_server_full
 from tests.harness.failing_over import PartitioningBackend
 from tests.harness.lagging_database import PlainTarget
@@ -153,11 +154,18 @@ def test_an_interrupted_copy_ends_at_once_and_calls_no_late_write_lost(tmp_path,
     assert not [kind for kind in run.check().counts if "lost" in kind or kind == "unseen"]
 
 
-def test_the_disks_are_synced_before_the_first_write(tmp_path, monkeypatch):
+def test_the_disks_are_never_synced_under_load(tmp_path, monkeypatch):
     store, writes = Backlog(), []
-    monkeypatch.setattr(PartitioningBackend, "settle_disks", AsyncMock(side_effect=lambda: writes.append(store.count)))
+
+    async def settle_disks(self):
+        writes.append(store.count)
+        await asyncio.sleep(0.5)
+        writes.append(store.count)
+
+    monkeypatch.setattr(PartitioningBackend, "settle_disks", settle_disks, raising=False)
+    monkeypatch.setattr(find("schedules", "driver"), "possible", lambda *_: ["power"])
     Run(tmp_path, "set", store)
-    assert writes == [0]
+    assert writes == [0, 0, 1, 1] and store.count > 20
 
 
 async def test_a_cancelled_probe_leaves_no_call_unawaited(recwarn):
