@@ -101,20 +101,22 @@ def check_so_far(folder: Path, copy: Path) -> EarlyViolation:
     if not _add_lines(folder / "history.jsonl", copy / "history.jsonl"):
         return EarlyViolation()
     try:
-        return run_without_compiling(lambda: _find_violation(copy))  # the compiler would take a core from the nodes
+        return run_without_compiling(lambda: _find_violation(copy, folder / "logs"))  # the compiler would take a core from the nodes
     except NotCompiled:  # a key that only the compiled search decides is left to the check at the end
         return EarlyViolation()
 
 
-def _find_violation(copy: Path) -> EarlyViolation:
+def _find_violation(copy: Path, logs: Path) -> EarlyViolation:
     from splitbrain.harness.check.case import Budget, CheckRequest, read_case
     from splitbrain.harness.check.checking import check_case
     from splitbrain.harness.check.inside import INSIDE_CHECKERS
+    from splitbrain.harness.store.logs import RunLogs, ServiceLines
 
     request = CheckRequest(budget=Budget(timeout_s=CHECK_TIMEOUT_S / 2), allow_code=True)  # the copy is of our own run
     case = read_case(copy, request)
+    case.context.logs, case.context.service_lines = RunLogs(logs), ServiceLines(logs, case.context.events)
     client_specs = case.clients_only().specs  # nodes that are down and faults not yet injected mean nothing before the end
-    inside_specs = [spec for spec in case.specs if spec.name in INSIDE_CHECKERS]
+    inside_specs = [spec for spec in case.specs if spec.name in (*INSIDE_CHECKERS, "unexpected-exit")]
     if not any(op.is_client for op in case.history.ops):
         return EarlyViolation()
     results = check_case(case._replace(specs=[*client_specs, *inside_specs]), request)

@@ -112,8 +112,8 @@ class FinalPhase:
     def record_interruption(self) -> None:
         """Record that the final reads were skipped or cut short, so that no verdict rests on them."""
         self._events.emit(FINAL_CUT_EVENT, {})
-        if self._outages is not None:
-            self._events.emit(DOUBT_EVENT, msgspec.to_builtins(WriteDoubt(INCOMPLETE, "the final reads were interrupted")))
+        if self._outages is not None or self._late_writes.count_undelivered():
+            self._events.emit(DOUBT_EVENT, msgspec.to_builtins(WriteDoubt(INCOMPLETE, "the run was interrupted")))
 
     def observe(self, op: Op) -> None:
         """Take note of a recorded op."""

@@ -177,7 +177,7 @@ class LoadDriver:
             await self.plane.start_relay()
         # Record what the run is meant to exercise. The checkers later compare that with what happened.
         self.events.emit("faults", {"faults": driver.possible(mechanisms)})
-        self.may_cut_power = "power" in driver.possible(mechanisms)
+        self.may_cut_power = bool(driver.possible(mechanisms).get("power", {}).get("possible"))
         load_target = self.loaded.target
         self.events.emit("failover", {"T": self.setup.failover_s, "settle_s": self.settle_s, "promised_s": load_target.majority_outage_s})
         record_intentions(self.events, self.setup, self.workload, driver, elections, member_count)
@@ -234,6 +234,7 @@ class LoadDriver:
             watchers.append(asyncio.create_task(self.health.watch(self._report_broken_node, self._end_faults)))
         if self.may_cut_power:
             watchers.append(asyncio.create_task(self.first_write.watch(self._settle_disks, self.plan.healthy)))
+        watchers.append(asyncio.create_task(self.early_end.announce_crashes()))
         watchers.append(asyncio.create_task(watch_stalls(self.events)))
         if self.plan.compose_files:
             watchers.append(asyncio.create_task(watch_overload(self.events)))

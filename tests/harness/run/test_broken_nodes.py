@@ -18,14 +18,15 @@ from tests.harness.lagging_database import PlainTarget
 from tests.harness.late_system import PARTITION, Backlog, Client, Run
 
 NOT_EMPTY = 'pg_basebackup: error: directory "/data" exists but is not empty'
-EPISODE = '[[episode]]\nname = "cut"\n[[episode.line]]\nat = 0\nduration = 1\nfault = "partition"\ntarget = "n1"\n'
-MANY_CUTS = '[[line]]\nevery = 2\nduration = 1\nfault = "partition"\ntarget = "n1"\n'
+EPISODE = '[[episode]]\nschedule = "cut.toml"\n'
+MANY_CUTS = '[[line]]\nevery = 2\nfor = 1\nfault = "partition"\ntarget = "n1"\n'
 COPY = {"compose_files": ["compose.yaml"]}
 
 
 def run_with_absence(folder, lines, until_s=math.inf, absent=("n1",), reply="refused", logs_from_s=1.5, then=None, **settings):
     """Return a run in which some nodes do not serve from 1.5 s on, while the first of them logs these lines every two seconds."""
     store = Backlog()
+    (folder / "cut.toml").write_text(f"{PARTITION}for = 1")
 
     def is_absent(node):
         return node in absent and 1.5 < store.now_s < until_s
@@ -163,7 +164,7 @@ def test_the_disks_are_never_synced_under_load(tmp_path, monkeypatch):
         writes.append(store.count)
 
     monkeypatch.setattr(PartitioningBackend, "settle_disks", settle_disks, raising=False)
-    monkeypatch.setattr(find("schedules", "driver"), "possible", lambda *_: ["power"])
+    monkeypatch.setattr(find("schedules", "driver"), "possible", lambda *_: {"power": {"possible": True}})
     Run(tmp_path, "set", store)
     assert writes == [0, 0, 1, 1] and store.count > 20
 

@@ -12,7 +12,7 @@ from testkit.harness.copies import REDIS, prepare_image, run_splitbrain, write_c
 
 pytestmark = [pytest.mark.docker, pytest.mark.timing, pytest.mark.slow]
 RUN = ["run", "--compose", "compose.yaml", "--schedule", "kill.toml", "--healthy", "1", "--no-html"]
-KILL = 'at = 1\nduration = 1\nfault = "kill"\ntarget = "two"\n'
+KILL = 'at = 1\nfor = 1\nfault = "kill"\ntarget = "two"\n'
 FIND_PROGRAMS = "PATH=$$PATH:$$(echo /usr/lib/postgresql/*/bin); "
 PRIMARY = "initdb -N -A trust; printf 'host %s all all trust\\n' all replication >> $$PGDATA/pg_hba.conf; exec postgres -h '*'"
 REPLICA = "while ! pg_basebackup -c fast -N -h one -R -D $$PGDATA; do sleep 2; done; exec postgres -h '*'"
@@ -27,7 +27,8 @@ def test_a_replica_that_retries_its_backup_forever_ends_the_episodes(tmp_path):
     shared = {"image": prepare_image("postgres"), "user": "postgres", "environment": environment}
     scripts = {"one": PRIMARY, "two": REPLICA}
     write_compose(tmp_path, {name: shared | {"entrypoint": ["sh", "-c", FIND_PROGRAMS + script]} for name, script in scripts.items()})
-    (tmp_path / "kill.toml").write_text(f'[[episode]]\nname = "restart"\n[[episode.line]]\n{KILL}')
+    (tmp_path / "once.toml").write_text(f"[[line]]\n{KILL}")
+    (tmp_path / "kill.toml").write_text('[[episode]]\nschedule = "once.toml"')
     done = run_splitbrain(tmp_path, *RUN, "--time-limit", "100", "--workload", "set", "--rate", "50")
     [anomaly] = json.loads((tmp_path / "store/latest/results.json").read_text())["anomalies"]
     assert (done.returncode, anomaly["type"]) == (1, "not-recovered")
