@@ -92,7 +92,7 @@ Schedule = Annotated[
     str,
     value("NAME|FILE", "Nemesis schedule; see `splitbrain list schedules`.", group=FAULTS),
 ]
-FinalWait = Annotated[float, seconds("Maximum wait for lagging replicas; if given, used in full while nodes differ.", group=LOAD)]
+FinalWait = Annotated[float, seconds("Maximum wait for late data; if given, used in full while nodes differ.", group=LOAD)]
 MaxTraffic = Annotated[float, value("MB", "End the load after this much traffic of the clients.", group=BY_URL)]
 TIME_LIMIT_HELP = (
     f"Duration of the faults (default: {defaults.TIME_LIMIT:g}; default episodes: up to {defaults.ROUND_LIMIT:g}; applications: no limit)."

@@ -108,7 +108,7 @@ def test_a_silent_node_is_reported_with_the_first_fault_that_it_did_not_survive(
 
 
 def test_no_episode_follows_a_broken_node(tmp_path):
-    run = run_with_absence(tmp_path, [NOT_EMPTY], faults=EPISODE, time_limit=100.0)
+    run = run_with_absence(tmp_path, [NOT_EMPTY], faults=EPISODE, time_limit=100.0, rate=50.0)
     assert len(fault_intervals(run.history)) == 1 and run.took_s < 25
     assert run.check("not-recovered").valid is False and any(NOT_EMPTY in line for line in run.said)
 
