@@ -13,11 +13,8 @@ from functools import partial
 from pathlib import Path
 
 from msgspec.structs import replace
-from splitbrain.harness.check.assessment import judge_assessment
-from splitbrain.harness.report.assessment.folder import finish_folder
-from splitbrain.harness.report.assessment.rows import format_progress
-from splitbrain.harness.run.overrides.writing import write_override
 
+from splitbrain.harness.check.assessment import judge_assessment
 from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, SplitbrainError, UsageError
@@ -30,6 +27,8 @@ from splitbrain.harness.experiments.assessment.services import Service
 from splitbrain.harness.experiments.assessment.stage import Stage, await_health, list_fixed_primaries
 from splitbrain.harness.experiments.assessment.wishes import wants_episodes
 from splitbrain.harness.experiments.single_run import ERROR_FILE, HistoryRun, RunEnd
+from splitbrain.harness.report.assessment.folder import finish_folder
+from splitbrain.harness.report.assessment.rows import format_progress
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.run.failures import Layout, design_failure
 from splitbrain.harness.run.preparation.consent import obtain_consent
@@ -242,6 +241,8 @@ class Assessment:
             replace_file(self._folder / ERROR_FILE, f"{self._failed_run.error}\n")
             return RunEnd(self._folder, None, self._failed_run.exit_code)
         if findings := self._list_findings():
+            from splitbrain.harness.run.overrides.writing import write_override  # it loads Docker's SDK
+
             with isolate_failure("writing fix.yaml", str(self._folder)):
                 self._record.override = write_override(self._folder, self._request.plan, findings)
         self._store_record()

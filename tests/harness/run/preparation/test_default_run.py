@@ -53,8 +53,8 @@ def run(project, words):
     return project.driver
 
 
-def test_a_bare_run_and_its_equivalent_command_play_the_episodes_of_the_default(project, capsys):
-    bare = run(project, "--compose shop")
+def test_a_run_without_a_target_and_its_equivalent_command_play_the_episodes_of_the_default(project, capsys):
+    bare = run(project, "--compose shop --nemesis default")
     equivalent = capsys.readouterr().err.partition("splitbrain run ")[2].splitlines()[0]
     assert bare.episodes[0] == "isolate-primary" and bare.is_single_round
     for words in (equivalent, "etcd --compose shop --nemesis default"):
@@ -71,7 +71,7 @@ def test_other_runs_keep_their_duration(project, words, tmp_path):
 
 
 def test_a_replay_lasts_as_long_as_the_episodes_did(project):
-    run(project, "--compose shop")
+    run(project, "--compose shop --nemesis default")
     folder = project.store_run()
     events = [
         {"time": 5 * 10**9, "event": "phase", "phase": "fault"},
@@ -88,13 +88,13 @@ def test_a_replay_lasts_as_long_as_the_episodes_did(project):
 
 def test_a_running_system_is_not_killed_if_its_survey_omits_that(project):
     project.survey = Survey(faults=("partition", "pause"))
-    run(project, "--compose shop")
+    run(project, "--compose shop --nemesis default")
     assert "partition" in project.injected and project.injected.isdisjoint({"kill", "stop", "restart", "rolling"})
 
 
 def test_no_episode_waits_for_a_failover_that_nothing_would_make(project):
     project.survey = Survey(fails_over=False)
-    assert "isolate-primary" not in run(project, "--compose shop").episodes
+    assert "isolate-primary" not in run(project, "--compose shop --nemesis default").episodes
     assert project.injected
 
 

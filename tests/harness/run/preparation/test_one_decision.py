@@ -144,7 +144,7 @@ def test_every_command_gets_the_same_decision(project, capsys, survey, place):
 
 
 def test_look_shows_the_single_round_of_a_run_without_a_time_limit(project, capsys):
-    episodes = describe(prepare("run", "--compose", "shop"))["episodes"]
+    episodes = describe(prepare("run", "--compose", "shop", "--nemesis", "default"))["episodes"]
     main(["look", "--compose", "shop", "--json"])
     shown = json.loads(capsys.readouterr().out)["systems"][0]["decision"]
     assert (shown["episodes"], shown["limit_s"], shown["is_single_round"]) == (episodes, defaults.ROUND_LIMIT, True)

@@ -1,0 +1,286 @@
+"""Which runs an assessment makes, on which copy, and what it concludes. The project and each run's outcome are imitated."""
+
+import contextlib
+import json
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from splitbrain import Container, Node, Survey
+from splitbrain.harness.cli.commands import run_command
+from splitbrain.harness.cli.main import main
+from splitbrain.harness.core import defaults, fault_gate, registry
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.copies import Copy
+from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.experiments import single_run
+from splitbrain.harness.experiments.assessment import stage
+from splitbrain.harness.run.preparation import facts
+from splitbrain.harness.store.results import Results
+from splitbrain.targets.redis import Redis
+from tests.harness.gated_project import IN_MEMORY, NODES, imitate_project
+
+ROWS = ["replica-restart", "primary-stop", "primary-kill", "primary-isolation", "power-cut"]
+COPY, RUNNING, ALONE = ["--compose", "cluster.yaml"], ["--compose", "shop"], ["--nemesis", "assess"]
+LOSS = {"valid": False, "counts": {"lost-write": 7}, "broken": ["lost-write"], "at_end": [AtEnd("adds", 100, 7)]}
+BROKEN = {"valid": False, "counts": {"not-recovered": 1}, "broken": ["not-recovered"]}
+HEALTHY = Survey(roles={"n1": "primary", "n2": "replica", "n3": "replica"})
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    """`outcomes`, `codes` and `surveys_after` say what each failure leads to. Their keys may also be (target, failure)."""
+    project = imitate_project(tmp_path, monkeypatch)
+    project.survey = project.fresh_survey = HEALTHY
+    project.outcomes, project.codes, project.surveys_after, project.setups = {}, {}, {}, []
+    project.started = project.removed = 0
+    project.max_starts = 9
+    Path("cluster.yaml").write_text('{"services": {}, "networks": {}}')
+
+    @contextlib.contextmanager
+    def provide_copy(plan):
+        assert project.started == project.removed
+        if project.started == project.max_starts:
+            raise SetupError("the disk is full")
+        project.started += 1
+        project.survey = project.fresh_survey
+        plan.copy = Copy(str(project.started), "sb-1", "cluster.yaml") if plan.compose_files else None
+        try:
+            yield
+        finally:
+            project.removed += 1
+
+    def complete_run(run):
+        plan, folder = run.setup.plan, run.prepare(f"{len(project.setups):06x}")
+        project.setups.append(run.setup)
+        project.survey = project.surveys_after.get(plan.failure, project.survey)
+        outcome = project.outcomes.get((plan.target, plan.failure), project.outcomes.get(plan.failure, {}))
+        if outcome is None:
+            (folder / "error.txt").write_text("the login was refused\n")
+            return single_run.RunEnd(folder, None, 254)
+        results = replace(Results(1, str(folder), True, at_end=[AtEnd("adds", 100)]), **outcome)
+        return single_run.RunEnd(folder, results, project.codes.get(plan.failure, results.exit_code))
+
+    monkeypatch.setattr(facts, "provide_copy", provide_copy)
+    monkeypatch.setattr(fault_gate, "list_registered", registry.list_registered)
+    monkeypatch.setattr(single_run, "complete_run", complete_run)
+    monkeypatch.setattr("splitbrain.harness.clusters.docker.cluster.DockerCluster.prepare", lambda *_, **__: None)
+    monkeypatch.setattr(run_command, "_write_page", lambda folder: None)
+    monkeypatch.setattr(stage, "HEALTH_WAIT_S", 0.0)
+    yield project
+    assert project.started == project.removed
+
+
+@pytest.fixture
+def with_cache(project, monkeypatch):
+    project.seen["n4"] = Container(name="shop_cache_1", service="cache", processes=(("redis-server",),), ports=(6379,))
+    project.nodes.append(Node("n4", 3, label="shop_cache_1"))
+    project.cache_survey = Survey(cache='save ""')
+    monkeypatch.setattr(Redis, "survey", lambda *_: project.cache_survey)
+    project.outcomes["redis", "primary-kill"] = LOSS
+
+
+def list_played(project):
+    return [setup.plan.failure or ",".join(setup.plan.nemesis) for setup in project.setups]
+
+
+def list_copies(project):
+    return [int(setup.plan.copy.id) for setup in project.setups]
+
+
+def read_results():
+    return json.loads(Path("store/latest/results.json").read_text())
+
+
+def read_omissions():
+    return {part["failure"]: part["not_played"] for part in read_results()["assessed"]["not_played"]}
+
+
+@pytest.mark.parametrize(
+    ("words", "played"),
+    [
+        (COPY, [*ROWS, "default"]),
+        (RUNNING, [*ROWS[:-1], "default"]),
+        ([*COPY, *ALONE], ROWS),
+        (["etcd", *COPY, "--nemesis", "assess,default"], [*ROWS, "default"]),
+        (["etcd", "--cluster", "docker", *ALONE], ROWS),
+        ([*COPY, "--nemesis", "assess,-stop"], ROWS[2:]),
+        ([*COPY, "--nemesis", "default"], ["default"]),
+        ([*COPY, "--time-limit", "30"], ["default"]),
+        ([*COPY, "--schedule", "kill-all"], [""]),
+        (["etcd", *COPY], [""]),
+        (["stored.toml"], ["default"]),
+    ],
+)
+def test_what_each_command_plays(project, words, played):
+    Path("stored.toml").write_text('target = "etcd"\ncompose = "shop"\nnemesis = ["default"]\nround_limit = 300')
+    assert main(["run", *words]) == 0
+    assert list_played(project) == played
+    assert len([path for path in Path("store").iterdir() if not path.is_symlink()]) == 1
+
+
+def test_each_row_has_one_fault_and_a_load_that_counts_losses(project):
+    main(["run", *COPY, "--service", "etcd,web"])
+    *rows, episodes = project.setups
+    faults = [[line.fault for line in setup.schedule(NODES, services={"web": True}).lines] for setup in rows]
+    assert faults == [["stop"], ["stop"], ["kill"], ["partition"], ["power"]]
+    assert {(setup.plan.workload, setup.plan.load_style) for setup in rows} == {("set", "")}
+    assert (episodes.plan.workload, episodes.plan.load_style) == ("register", "extended")
+    assert 0 < episodes.plan.round_limit < 300
+
+
+def test_a_finding_hides_no_row_and_needs_no_episodes(project):
+    project.outcomes = {"primary-stop": LOSS, "power-cut": LOSS}
+    assert main(["run", *COPY]) == 1
+    assert (list_played(project), list_copies(project)) == (ROWS, [1] * 5)
+    assert [(row["valid"], row["lost"]) for row in read_results()["assessment"]] == [
+        (True, 0),
+        (False, 7),
+        (True, 0),
+        (True, 0),
+        (False, 7),
+    ]
+
+
+def test_stop_on_anomaly_ends_after_the_row(project):
+    project.outcomes = {"primary-stop": LOSS}
+    assert main(["run", *COPY, "--stop-on-anomaly"]) == 1
+    assert (list_played(project), list(read_omissions())) == (ROWS[:2], ROWS[2:])
+
+
+def test_a_finding_of_the_episodes_fails_the_run(project):
+    project.outcomes = {"": LOSS}
+    assert main(["run", *COPY]) == 1
+
+
+def test_rows_finish_without_time_for_episodes(project, monkeypatch):
+    monkeypatch.setattr(defaults, "ROUND_LIMIT", 1.0)
+    assert main(["run", *COPY]) == 0
+    assert (list_played(project), list(read_omissions())) == (ROWS, ["episodes"])
+
+
+def test_a_broken_node_gets_a_fresh_copy(project):
+    project.outcomes = {"replica-restart": BROKEN, "power-cut": BROKEN}
+    assert main(["run", *COPY]) == 1
+    assert (list_copies(project), project.started) == ([1, 2, 2, 2, 2], 2)
+
+
+def test_a_broken_node_ends_the_run_on_a_running_project(project):
+    project.outcomes = {"replica-restart": BROKEN}
+    assert main(["run", *RUNNING]) == 1
+    assert (list_played(project), list(read_omissions())) == (ROWS[:1], ROWS[1:])
+
+
+@pytest.mark.parametrize(("place", "played"), [(COPY, ROWS), (RUNNING, ROWS[:2])])
+def test_a_row_that_leaves_the_system_unhealthy_is_not_valid(project, place, played):
+    project.surveys_after = {"primary-stop": HEALTHY._replace(trouble="n1 has no leader")}
+    assert main(["run", *place, *ALONE]) == 2
+    assert list_played(project) == played
+    assert "n1 has no leader" in read_omissions()["primary-stop"]
+
+
+def test_the_rows_so_far_survive_a_fresh_copy_that_fails(project):
+    project.outcomes, project.max_starts = {"primary-stop": BROKEN}, 1
+    assert main(["run", *COPY]) == 1
+    assert "disk is full" in read_omissions()["power-cut"]
+
+
+@pytest.mark.parametrize(("command", "copies"), [("--name=n1", [1] * 5), ("--first", [1, 1, 2, 2, 2])])
+def test_a_new_primary_with_other_settings_gets_a_fresh_copy(project, command, copies):
+    for node in NODES:
+        project.seen[node] = replace(project.seen[node], command=("etcd", command if node == "n1" else f"--name={node}"))
+    project.surveys_after = {"primary-stop": Survey(roles={"n1": "replica", "n2": "primary", "n3": "replica"})}
+    assert main(["run", *COPY, *ALONE]) == 0
+    assert list_copies(project) == copies
+
+
+@pytest.mark.parametrize("words", [[], ALONE])
+def test_the_gate_holds_for_an_assessment(project, words):
+    project.fresh_survey = IN_MEMORY
+    main(["run", *RUNNING, *words])
+    assert set(list_played(project)) - {"default"} == {"primary-isolation"}
+    assert "only in memory" in read_omissions()["primary-kill"]
+
+
+def test_data_that_arrives_between_rows_is_protected(project):
+    project.surveys_after = {"replica-restart": IN_MEMORY}
+    main(["run", *RUNNING, *ALONE])
+    assert list_played(project) == ["replica-restart", "primary-isolation"]
+
+
+def test_a_risk_that_appears_between_rows_needs_consent(project):
+    project.surveys_after = {"replica-restart": HEALTHY._replace(risk="a subscriber would stop")}
+    assert main(["run", *RUNNING]) == 2
+    assert list_played(project) == ROWS[:1]
+
+
+def test_an_unhealthy_system_is_not_assessed(project):
+    project.fresh_survey = HEALTHY._replace(trouble="n1 has no leader")
+    assert main(["run", "etcd", *RUNNING, *ALONE]) == 254
+    assert not project.setups
+
+
+def test_an_interruption_keeps_the_finished_rows(project):
+    project.codes = {"primary-kill": 130}
+    assert main(["run", *COPY]) == 130
+    assert list_played(project) == ROWS[:3]
+    assert (read_results()["valid"], [row["failure"] for row in read_results()["assessment"]]) == ("unknown", ROWS[:2])
+
+
+@pytest.mark.parametrize(("failure", "code", "played"), [("replica-restart", 254, ROWS[:1]), ("primary-kill", 2, ROWS)])
+def test_a_run_without_a_verdict(project, failure, code, played):
+    project.outcomes = {failure: None}
+    assert (main(["run", *COPY]), list_played(project)) == (code, played)
+
+
+@pytest.mark.parametrize(("words", "code"), [([], 0), (["--require-faults"], 2)])
+def test_a_fault_that_the_engine_lacks_gives_no_row(project, words, code):
+    lacking = {"faults": {"power": {"possible": False, "why": "no loop device"}}}
+    project.outcomes = {"power-cut": {"valid": "unknown", "coverage": lacking}}
+    assert main(["run", *COPY, *ALONE, *words]) == code
+    assert read_omissions() == {"power-cut": "no loop device"}
+
+
+@pytest.mark.parametrize(("words", "code"), [([], 0), (["--max-loss", "1s"], 1), (["redis", *ALONE], 1), (["--service", "cache,etcd"], 1)])
+def test_when_the_losses_of_a_cache_count(project, with_cache, words, code):
+    assert main(["run", *COPY, *words]) == code
+    assert [(row["service"], row["lost"]) for row in read_results()["assessment"] if row["lost"]] == [("cache", 7)]
+
+
+def test_a_store_with_default_persistence_is_no_cache(project, with_cache):
+    project.cache_survey = Survey()
+    assert main(["run", *COPY]) == 1
+
+
+def test_each_service_gets_its_rows_and_its_options(project, with_cache):
+    main(["run", *COPY, "-o", "wait=1"])
+    assert list_played(project) == [*ROWS, *ROWS[1:], "default"]
+    assert {(setup.plan.target, "wait" in setup.plan.target_options) for setup in project.setups} == {("etcd", False), ("redis", True)}
+
+
+def test_an_untestable_service_hides_no_other(project, with_cache):
+    project.cache_survey = Survey(trouble="it is out of memory")
+    assert main(["run", *COPY, *ALONE]) == 2
+    assert list_played(project) == ROWS
+
+
+def test_a_running_project_with_several_services_needs_a_choice(project, with_cache):
+    assert (main(["run", *RUNNING]), project.setups) == (254, [])
+
+
+def test_an_accepted_finding_hides_no_new_one(project):
+    project.outcomes = {"primary-kill": LOSS}
+    main(["run", *COPY])
+    Path("accept.toml").write_text(f'accept."{read_results()["assessment"][2]["findings"][0]["name"]}" = "known"')
+    assert main(["run", *COPY, "--accept", "accept.toml"]) == 0
+    project.outcomes["power-cut"] = LOSS
+    assert main(["run", *COPY, "--accept", "accept.toml"]) == 1
+
+
+@pytest.mark.parametrize(
+    "words",
+    [["--nemesis", "assess,kill"], [*ALONE, "--time-limit", "9"], ["--accept", "none.toml"], ["--accept", "a", "--nemesis", "kill"]],
+)
+def test_a_mistake_is_refused_before_a_copy_starts(project, words):
+    assert (main(["run", *COPY, *words]), project.started) == (254, 0)
