@@ -127,7 +127,9 @@ class Coverage:
         reasons += [gap.reason for gap in decisive]
         futile_hints = [MORE_LOAD_HINT] if any(gap.is_failing for gap in too_few) else []  # more load would only fail too
         remarks = [gap.describe(with_hint=gap.reason.hint not in futile_hints) for gap in gaps if gap not in decisive]
-        facts["not_exercised"] = [*remarks, *_describe_lapses(faults), *_describe_forced_stops(intervals)]
+        if forced_stops := list(_describe_forced_stops(intervals)):
+            facts["forced_stops"] = forced_stops
+        facts["not_exercised"] = [*remarks, *_describe_lapses(faults), *forced_stops]
         if reasons:
             return Verdict("unknown", reasons=reasons, facts=facts)
         return Verdict(True, reasons=list(_list_limits(faults, idle_events)), facts=facts)

@@ -6,6 +6,7 @@ import zlib
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
+from splitbrain.harness.check.write_account import may_hide_loss
 from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.verdict import CUT_SHORT, OTHER_REASON, Reason
 from splitbrain.harness.store.accepted_rows import LOST_WRITE, name_finding
@@ -54,13 +55,17 @@ def measure_longest_outage(results: Results) -> float | None:
     return max((outage.down_s for outage in outages), default=None)
 
 
+def has_lost_first_writes(results: Results) -> bool:
+    """Return whether a loss reaches back to the beginning of the load, so that a longer load may have lost more."""
+    return any(burst.is_initial for counts in results.at_end for loss in counts.lost for burst in loss.bursts)
+
+
 def _add_loss(row: AssessedRow, results: Results) -> None:
     lost = sum(counts.on_no_node for counts in results.at_end)
-    is_decided = bool(results.at_end) and not any(getattr(counts, "undecided", 0) for counts in results.at_end)
+    is_decided = bool(results.at_end) and not any(may_hide_loss(counts) or counts.is_disputed for counts in results.at_end)
     if lost or is_decided:
         row.lost = lost
-    bursts = [burst for counts in results.at_end for loss in counts.lost for burst in loss.bursts]
-    if not any(burst.is_initial for burst in bursts):  # otherwise a longer load would have lost more
+    if not has_lost_first_writes(results):
         row.loss_s = max((cost.loss_s for cost in results.availability if cost.loss_s is not None), default=None)
 
 
@@ -140,4 +145,5 @@ def _list_hidden_doubts(part: Part, results: Results) -> Iterator[Reason]:
             code = next(iter(checker.get("codes", ())), OTHER_REASON)
             yield Reason(code, checker.get("reason") or f"the checker {name} reached no verdict")
     for counts in results.at_end:
-        yield from getattr(counts, "doubts", ())
+        if may_hide_loss(counts) or counts.is_disputed:
+            yield from counts.doubts

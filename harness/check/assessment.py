@@ -17,9 +17,11 @@ from splitbrain.harness.check.assessed_row import NOT_PLAYED, judge_row
 from splitbrain.harness.check.fixes import list_open_risks
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.fixes import Fix
+from splitbrain.harness.core.overload import describe_overload
 from splitbrain.harness.core.verdict import CUT_SHORT, SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, AssessmentRecord, Part, locate_part, read_assessment
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import is_regular_file
 from splitbrain.harness.store.results import Results
 
@@ -72,6 +74,7 @@ def judge_assessment(folder: Path, record: AssessmentRecord, parts: Mapping[str,
     ranked = sorted(rows, key=lambda row: _rank(row, record.leading), reverse=True)
     results = _combine_parts(folder, ranked, parts)
     _add_side_effects(results, list(parts.values()))
+    _join_overloads(results, folder, rows)
     results.notes = [*record.notes, *results.notes]
     results.assessment = [row for row in rows if row.failure != EPISODES]
     results.assessed = assessed
@@ -194,6 +197,19 @@ def _add_side_effects(results: Results, parts: Sequence[Results]) -> None:
     results.left_behind = _unite(own.left_behind for own in parts)
     results.broken_containers = {name: problem for own in parts for name, problem in own.broken_containers.items()}
     results.cut_short = next((own.cut_short for own in parts if own.cut_short), "")
+
+
+def _join_overloads(results: Results, folder: Path, rows: Sequence[AssessedRow]) -> None:
+    """Replace the parts' warnings about an overloaded machine by one. Their times mean nothing outside their part."""
+    overloaded = []
+    for row in rows:
+        run = locate_part(folder, row.part)
+        if run is not None and (own := describe_overload(read_events(run / "events.jsonl"))):
+            results.warnings = [warning for warning in results.warnings if warning not in own]
+            overloaded.append(row.failure)
+    if overloaded:
+        when = "every failure" if len(overloaded) == len(rows) else ", ".join(dict.fromkeys(overloaded))
+        results.warnings.append(f"the machine was overloaded during {when}, so those times may be too long")
 
 
 def _mark_anomaly(anomaly: Anomaly, row: AssessedRow, mark: str) -> Anomaly:

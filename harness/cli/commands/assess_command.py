@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from contextlib import ExitStack
 
-from splitbrain.harness.store.accepted_rows import load_accepted_rows
-
 from splitbrain.harness.experiments.assessment.playing import Assessment
 from splitbrain.harness.experiments.assessment.stage import Stage
 from splitbrain.harness.experiments.assessment.wishes import check_wishes, refuse_accepted_rows, wants_assessment
@@ -13,6 +11,7 @@ from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.decision import Decision, decide
 from splitbrain.harness.run.preparation.facts import open_system
 from splitbrain.harness.run.preparation.request import Request
+from splitbrain.harness.store.accepted_rows import load_accepted_rows
 from splitbrain.harness.store.assessment import AssessmentRecord
 
 

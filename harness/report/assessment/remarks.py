@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost, measure_longest_outage
 from splitbrain.harness.check.assessment import lacks_only_time
+from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.assessment.rows import (
     describe_absence,
@@ -25,8 +26,8 @@ from splitbrain.harness.report.assessment.rows import (
 from splitbrain.harness.report.broken_containers import describe_broken_containers
 from splitbrain.harness.report.fault_costs import describe_accepted_loss
 from splitbrain.harness.report.outline import Part
-from splitbrain.harness.report.summary import COPY_LABEL, NEXT_STEP_LABEL, describe_standing
-from splitbrain.harness.report.violations import describe_types, rank_violations
+from splitbrain.harness.report.summary import COPY_LABEL, NEXT_STEP_LABEL, describe_standing, describe_system
+from splitbrain.harness.report.violations import describe_types, find_losing_fault, rank_violations
 from splitbrain.harness.store.accepted_rows import LOST_WRITE, OUTAGE_TYPES
 from splitbrain.harness.store.assessed_rows import AssessedRow, RowFinding
 from splitbrain.harness.store.assessment import EPISODES, PRIMARY_ISOLATION, PRIMARY_KILL, PRIMARY_STOP
@@ -42,14 +43,17 @@ PRIMARY_FAILURES = (PRIMARY_STOP, PRIMARY_KILL, PRIMARY_ISOLATION)
 def describe_findings(results: Results) -> Iterator[Part]:
     """Yield what explains the table's rows."""
     assessed = get_assessed(results)
-    yield "found", _collect(results, describe_violations)
+    yield "found", _collect(results, _describe_violations)
     yield "undecided", _collect(results, _describe_doubts)
     yield "accepted", _collect(results, _describe_accepted)
     caches = [service for service in assessed.services if service.cache]
     yield "cache", [f"{cache.name} has {cache.cache}, so its losses fail nothing; with --max-loss 0s they do" for cache in caches]
     yield "failover", _describe_takeovers(results)
+    yield "shutdown", _collect(results, lambda row, own: own.coverage.get("forced_stops", ()))
     yield "known risk", _collect(results, lambda row, own: _describe_risks(results, row))
     yield "episodes", list(_describe_episodes(results))
+    if results.valid is not False:
+        yield "tested", list(dict.fromkeys(describe_system(results.parts[row.part]) for row in list_played(results)))
     yield "scope", _collect_standing(results, "scope")
     yield "note", [f'the accepted finding "{name}" did not occur' for name in assessed.unused]
 
@@ -111,7 +115,7 @@ def _label_by_part(results: Results, sentences: Iterable[str]) -> list[str]:
     return list(dict.fromkeys(labelled))
 
 
-def describe_violations(row: AssessedRow, own: Results) -> list[str]:
+def _describe_violations(row: AssessedRow, own: Results) -> list[str]:
     """Return the sentences on what makes a row invalid; none for another row."""
     if row.valid is not False:
         return []
@@ -124,9 +128,18 @@ def describe_violations(row: AssessedRow, own: Results) -> list[str]:
         # The sentences must not be about what is accepted.
         is_loss_excused = any(finding.type == LOST_WRITE and not finding.fails for finding in row.findings)
         failing = replace(own, broken=others, at_end=[] if is_loss_excused else own.at_end)
-        violations = rank_violations(failing)
-        sentences[:0] = ["; ".join(filter(None, [*violations.sentences, *describe_types(failing, violations.other_types, most=0)]))]
+        sentences.insert(0, _describe_beyond_table(row, failing))
     return [*sentences, *(f"worse than accepted: {finding.exceeds}" for finding in row.findings if finding.exceeds)]
+
+
+def _describe_beyond_table(row: AssessedRow, own: Results) -> str:
+    """Describe a part's violations, except for a plain loss, of which its row says all."""
+    violations = rank_violations(own)
+    sentences = [*violations.sentences, *describe_types(own, violations.other_types, most=0)]
+    is_qualified = "defect" in own.tested or any(reason.code == LOSS_NOT_ACCEPTED for reason in own.reasons)
+    if row.failure != EPISODES and find_losing_fault(own) is not None and not is_qualified:
+        del sentences[0]
+    return "; ".join(filter(None, sentences))
 
 
 def _describe_doubts(row: AssessedRow, own: Results) -> list[str]:

@@ -15,9 +15,9 @@ from splitbrain.harness.report.assessment import remarks
 from splitbrain.harness.report.assessment.headline import write_headline
 from splitbrain.harness.report.assessment.rows import describe_absence, describe_figures, format_table, get_assessed, list_played, name_row
 from splitbrain.harness.report.failures import isolate_failure, write_files
-from splitbrain.harness.report.kinds import HistoryReport, RunReport
 from splitbrain.harness.report.markdown import format_markdown_page
 from splitbrain.harness.report.outline import Part, ReportedCase, escape_parts
+from splitbrain.harness.report.run_report import HistoryReport, RunReport
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, PARTS_FOLDER, link_part_files, locate_part
 from splitbrain.harness.store.results import Results
@@ -68,7 +68,8 @@ class AssessmentReport(RunReport):
             lines += ["", self.format_title(row), ""]
             with isolate_failure(f"the details of {row.failure}", self.results.path) as failed:
                 own = self.results.parts[row.part]
-                report = HistoryReport(replace(own, notes=[], warnings=[]), None)  # these are shown once for all parts
+                warnings = [warning for warning in own.warnings if warning not in self.results.warnings]
+                report = HistoryReport(replace(own, notes=[], warnings=warnings), None)  # the others are shown once for all parts
                 lines += [*report.format_summary(), *report.format_details()]
                 lines.append(summary.format_labelled("run again", escape_line(shlex.join(["splitbrain", "run", own.path]))))
             lines += failed

@@ -6,8 +6,11 @@ import textwrap
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost
+from msgspec.structs import replace
+
+from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost, has_lost_first_writes
 from splitbrain.harness.check.assessment import lacks_only_time
+from splitbrain.harness.check.write_account import may_hide_loss
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.fault_costs import COLUMN_GAP, MAX_UNSTATED_PRECISION_S, NOTHING, describe_accepted_loss
@@ -96,12 +99,16 @@ def list_table_rows(results: Results, service: AssessedService) -> Iterator[Tabl
     """Yield the lines of one service, in the fixed order of the failures."""
     played = {row.failure: row for row in results.assessment if row.service == service.name}
     absent = {part.failure: part for part in get_assessed(results).not_played if part.service == service.name}
+    reason_above = ""
     for failure in FAILURES:
         if row := played.get(failure):
             cells = [escape_line(cell) for cell in _list_cells(row, results.parts[row.part])]
             yield TableRow(escape_line(row.says), cells, choose_style(row))
+            reason_above = ""
         elif part := absent.get(failure):
-            yield TableRow(escape_line(part.says), (), "unknown" if part.is_missing else "muted", escape_line(describe_absence(part)))
+            why = describe_absence(replace(part, not_played="as above") if part.not_played == reason_above else part)
+            yield TableRow(escape_line(part.says), (), "unknown" if part.is_missing else "muted", escape_line(why))
+            reason_above = part.not_played
 
 
 def list_table_cells(results: Results) -> list[list[str]]:
@@ -178,12 +185,14 @@ def _format_loss(row: AssessedRow, own: Results) -> str:
     if row.lost is None:
         return "unknown"
     text = f"{row.lost:,}"
-    if row.lost and row.loss_s is None:
-        text += f" of {sum(counts.acknowledged for counts in own.at_end):,}"
-    elif row.loss_s:
-        text += f", over {format_seconds(max(0.1, row.loss_s))}"
+    if any(map(may_hide_loss, own.at_end)):
+        text += " or more"
     if any(counts.on_no_node and counts.of == "keys" for counts in own.at_end):  # only the last write of each can be missed
         text += " keys"
+    if has_lost_first_writes(own):
+        text += ", even the oldest"
+    elif row.loss_s:
+        text += f", over {format_seconds(max(0.1, row.loss_s))}"
     if partly := sum(counts.on_some_nodes for counts in own.at_end):
         text += f"; some nodes lack {partly:,}"
     return f"{text}, but at risk" if row.risks else text

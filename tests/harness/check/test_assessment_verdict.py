@@ -164,6 +164,16 @@ def test_an_accepted_finding_hides_no_undecided_checker(weak):
     assert judge(weak, f'{ISOLATION} = "known"').valid == "unknown"
 
 
+@pytest.mark.parametrize("failure", ["primary-kill", "primary-isolation"])
+def test_undecided_writes_are_neither_no_loss_nor_an_accepted_one(weak, failure):
+    own = keep(weak, failure)
+    own.at_end[0].undecided, own.at_end[0].doubts = 5, [Reason("no-final-read", "a read failed")]
+    if own.valid:
+        own.valid = "unknown"
+    (row,) = judge(weak, f'{ISOLATION} = "known"').assessment
+    assert (row.valid, row.lost) == ("unknown", weak.truly_lost[failure] or None)
+
+
 def test_an_accepted_crash_excuses_no_other(weak):
     own = keep(weak, "primary-kill")
     own.valid, own.broken, own.counts = False, ["unexpected-exit"], {"unexpected-exit": 1}

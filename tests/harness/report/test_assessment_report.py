@@ -161,6 +161,14 @@ def test_a_row_without_a_loss_names_the_risk_of_its_own_failure(tmp_path):
     assert risk["says"] in dict(make_report(results).list_parts())["known risk"]
 
 
+def test_an_overloaded_machine_is_one_warning(tmp_path):
+    assessment = SimulatedAssessment(tmp_path).play("replica-restart")
+    for until_s, failure in ((8, "primary-kill"), (9, "power-cut")):
+        assessment.play(failure, run=simulate_failure(failure).emit(until_s, "overloaded", since=0, lacks="CPU"))
+    (warning,) = finish(assessment).warnings
+    assert "primary-kill, power-cut" in warning and "replica-restart" not in warning
+
+
 def test_a_fix_comes_with_its_caution_and_one_command(tmp_path):
     assessment = SimulatedAssessment(tmp_path).play("power-cut", lost=(3, 5), down_s=8)
     (own,) = assessment.parts.values()
