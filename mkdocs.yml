@@ -72,6 +72,7 @@ nav:
       - concepts/limits.md
   - Guides:
       - guides/copies.md
+      - guides/assessment.md
       - guides/failover.md
       - guides/application-failover.md
       - guides/changing-nodes.md
