@@ -69,18 +69,19 @@ def select_fixes(case: Case, results: Results) -> list[Fix]:
 def list_open_risks(run: Path, failure: str) -> list[Fix]:
     """Return the risks that this run recorded, and that could lose writes in its failure, whether or not they did."""
     events = read_events(run / "events.jsonl")
+    try:
+        recorded = _read_recorded(events)
+    except msgspec.ValidationError:  # the run's own check reports a damaged event
+        return []
     terms = [set(event.get("primaries", ())) for event in events if event["event"] == "primary-changed"]
     terms = [primaries for primaries in terms if primaries]
     has_failed_over = any(primaries - terms[0] for primaries in terms)
     mechanisms = set(MECHANISMS_BY_FAILURE.get(failure, ()))
-    if has_failed_over:
+    if has_failed_over or (failure == POWER_CUT and recorded.fails_over):  # any node may be the first to return
         mechanisms.add("failover")
     elif failure == PRIMARY_KILL and (terms or len(_list_serving(events)) == 1):  # otherwise the node catches up from the others
         mechanisms.add("crash")
-    try:
-        return _list_risks(events, mechanisms)
-    except msgspec.ValidationError:  # the run's own check reports a damaged event
-        return []
+    return _list_risks(events, mechanisms)
 
 
 def list_companions(fixes: Sequence[Fix], events: Events) -> list[Fix]:

@@ -79,7 +79,8 @@ def select_repairs(case: Case, results: Results, evidence: Evidence, risks: Sequ
     effects = {get_effect(fault) for fault in evidence.faults}
     if not evidence.crashes or effects & DAMAGING_EFFECTS:
         return []
-    broken = {anomaly.witness.get("node") for anomaly in results.anomalies if anomaly.type in BROKEN_NODE_TYPES}
+    witnesses = [anomaly.witness for anomaly in results.anomalies if anomaly.type in BROKEN_NODE_TYPES]
+    broken = {witness.get("node") for witness in witnesses}
     fixes = []
     for repair in REPAIRS:
         crashes = [crash for crash in evidence.crashes if repair.mechanism == RESTART or get_effect(crash) == POWER_EFFECT]
@@ -88,7 +89,8 @@ def select_repairs(case: Case, results: Results, evidence: Evidence, risks: Sequ
             continue
         since = min(crash.start for crash in crashes)
         suspects = [node for node in sorted(evidence.serving) if repair.is_fatal or node in broken]
-        if nodes := [node for node in suspects if _has_logged(case, node, repair.line, since)]:
+        quoted = {witness.get("node") for witness in witnesses if repair.line.search(str(witness.get("line", "")))}
+        if nodes := [node for node in suspects if node in quoted or _has_logged(case, node, repair.line, since)]:
             fixes.append(Fix(repair.says, repair.action, repair.mechanism, cost=repair.cost, nodes=at_risk or nodes, change=repair.change))
     return fixes
 

@@ -61,6 +61,7 @@ class RecordedRisks(msgspec.Struct):
 
     found: list[FoundRisk] = []
     unread: dict[str, str] = {}
+    fails_over: bool = False  # something should replace a failed primary
 
 
 class Fix(msgspec.Struct, omit_defaults=True):

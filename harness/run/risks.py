@@ -35,6 +35,7 @@ async def record_risks(setup: Setup, access: Access, emit: Callable[[str, Mappin
     # Behind a single URL, a run sees no crash or failover, so it could never blame a server's setting.
     is_single_url = bool(setup.plan.urls) and len(nodes) == 1
     recorded = await read_risks(target, accesses, of_servers=not is_single_url)
+    recorded.fails_over = target.elections and setup.plan.admission.fails_over
     if setup.application is not None:
         recorded.found = [_qualify_client_risk(each) if each.client else each for each in recorded.found]
     if recorded.found or recorded.unread:

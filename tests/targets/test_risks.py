@@ -10,10 +10,12 @@ import pytest
 import splitbrain as sb
 from splitbrain.harness.run import risks
 from splitbrain.targets.etcd.attached import detect_etcd
+from splitbrain.targets.mongodb import fixes as mongodb
 from splitbrain.targets.nats import fixes as nats
 from splitbrain.targets.nats.detect import detect_nats
 from splitbrain.targets.postgres import fixes as postgres
 from splitbrain.targets.redis import fixes as redis
+from splitbrain.targets.zookeeper import fixes as zookeeper
 from tests.targets.accesses import make_accesses
 
 
@@ -135,3 +137,33 @@ def test_failures_of_a_users_hooks_are_noted_and_the_rest_is_kept(monkeypatch):
     assert recorded.unread["n1"] == "denied"
     assert "read_server_risks must return a list of Risk" in recorded.unread["n2"]
     assert recorded.unread["n3"] == "no answer in time"
+
+
+@pytest.mark.parametrize(
+    ("config", "syncs"),
+    [
+        (None, False),
+        ("jetstream {\n # sync_interval: always\n}", False),
+        ('jetstream { sync_interval: "always" }', True),
+        ("jetstream { sync_interval: $SYNC }", None),
+        ("include other.conf", None),
+    ],
+)
+def test_without_a_monitoring_port_the_command_and_file_of_nats_tell(config, syncs):
+    flags, files = (["-c", "/a.conf"], {"/a.conf": config}) if config else (["-js"], {})
+    assert detect_nats(sb.Container(name="a", processes=(("/nats-server", *flags),), files=files)).syncs is syncs
+
+
+@pytest.mark.parametrize("syncs", [True, False])
+def test_zookeeper_without_force_sync_is_a_risk(syncs):
+    assert bool(read_claims(zookeeper.read_server_risks, fsync=syncs)) is not syncs
+
+
+@pytest.mark.parametrize(("w", "journal", "is_risk"), [("2", False, True), ("2", True, False), ("majority", False, False)])
+def test_a_write_concern_without_the_journal_is_a_risk(w, journal, is_risk):
+    assert bool(read_claims(mongodb.read_client_risks, w=w, journal=journal)) is is_risk
+
+
+@pytest.mark.parametrize("manager", ["pg_autoctl", "stolon-keeper"])
+def test_a_setting_that_a_manager_stores_must_be_repeated_for_a_copy(manager):
+    assert "--set-up" in postgres.fit_to_copy(postgres.build_manager_risk(manager, 2)).action

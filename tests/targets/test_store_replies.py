@@ -12,7 +12,7 @@ from splitbrain.targets.mongodb.connection import PRIMARY
 from splitbrain.targets.postgres import preflight as postgres
 from splitbrain.targets.postgres.reach import SLOTS_SQL
 from splitbrain.targets.redis import reach as redis
-from splitbrain.targets.redis.preflight import _build_survey
+from splitbrain.targets.redis.preflight import _build_survey, _is_persistence_switched_off
 from splitbrain.targets.sql.reach import Reach
 
 NOW = datetime(2025, 1, 1)
@@ -61,6 +61,20 @@ def test_only_events_that_a_run_causes_need_consent(flags, is_risk):
 def test_the_default_workload_reads_under_load_unless_writes_can_be_lost(aof, withheld, down_ms, workload):
     infos = {"n1": {"role": "master", "redis_version": "7.2.4", "aof_enabled": aof}}
     assert _build_survey(infos, len(withheld), withheld, down_ms, "").workload == workload
+
+
+@pytest.mark.parametrize(
+    ("version", "aof", "config", "is_cache"),
+    [
+        ("7.2.4", "0", {"save": ""}, True),
+        ("7.2.4", "0", {"save": "3600 1"}, False),
+        ("7.2.4", "1", {"save": ""}, False),
+        ("7.2.4", "0", None, False),
+        ("6.0.9", "0", {"save": ""}, False),
+    ],
+)
+def test_only_an_explicit_setting_makes_redis_a_cache(version, aof, config, is_cache):
+    assert _is_persistence_switched_off(redis.ServerFacts("db", {"redis_version": version, "aof_enabled": aof}, config, [], [])) is is_cache
 
 
 async def inspect_replica_set(hello, status=(), **replies):

@@ -10,7 +10,7 @@ from typing import Any
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.compose_option import format_path
 from splitbrain.harness.core.masking import mask_option
-from splitbrain.harness.core.written_secrets import has_written_secret
+from splitbrain.harness.core.password_syntax import is_secret_name
 from splitbrain.harness.run.preparation.run_commands import list_project_options
 from splitbrain.harness.store.plan import Plan
 
@@ -45,7 +45,7 @@ def _format_target_options(options: Mapping[str, Any]) -> list[str]:
     words = []
     for name, value in options.items():
         text = str(mask_option(value))
-        if not text.startswith("env:") and has_written_secret(f"{name}={text}"):
+        if not text.startswith("env:") and is_secret_name(name):
             text = "env:NAME"
         words += ["-o", f"{name}={text}"]
     return words

@@ -25,7 +25,7 @@ PASS_ARGUMENTS = 'exec "$$@"'
 def set_by_flags(service: Service, server: str, settings: Sequence[str]) -> None:
     """Give the server these settings, each as NAME=VALUE."""
     flags = " ".join(FLAG_FORMATS[server].format(*setting.split("=", 1)) for setting in settings)
-    if flags in " ".join(scripts.list_words(service)):
+    if " ".join(scripts.list_words(service)).endswith(flags):
         raise Unwritable(f"the command of {service.name} already has {flags}, so a script or a stored setting overrides it")
     add_flags(service, server, flags)
 

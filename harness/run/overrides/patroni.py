@@ -28,7 +28,7 @@ def set_in_patroni(service: Service, settings: Sequence[str]) -> None:
         if has_written_secret(value) or "$" in value:  # rewriting the YAML could change how an expanded value is quoted
             raise Unwritable(f"{variable} of {service.name} has a password or a variable, so it must be changed in place")
         service.set_variable(variable, _patch(value, settings))
-    elif launch.config_text:
+    elif launch.config_text and not has_written_secret(launch.config_text):
         service.files[launch.config_path] = _patch(launch.config_text, settings)
     else:
         if launch.config_path != FOLDER:  # otherwise an earlier override has done this
@@ -56,7 +56,7 @@ def _patch(text: str, settings: Sequence[str]) -> str:
             section[key] = section.get(key) or {}
             section = section[key]
         section[name] = True if value == "true" else value
-    return yaml.safe_dump(config, sort_keys=False)
+    return str(yaml.safe_dump(config, sort_keys=False))
 
 
 def _move_into_folder(service: Service) -> None:
@@ -72,7 +72,8 @@ def _move_into_folder(service: Service) -> None:
             set_command(service, key, moved)
             service.binds[f"{FOLDER}/patroni.yml"] = file
             return
-    raise Unwritable(f"{posixpath.basename(path)} in {service.name} {service.launch.config_obstacle}, so it must be changed in place")
+    obstacle = service.launch.config_obstacle or "has a password"
+    raise Unwritable(f"{posixpath.basename(path)} in {service.name} {obstacle}, so it must be changed in place")
 
 
 def _find_host_file(service: Service, path: PurePosixPath) -> str:

@@ -16,6 +16,7 @@ import yaml
 from splitbrain.harness.clusters.docker.copies.blueprint import escape_dollars
 from splitbrain.harness.clusters.docker.launches import ServiceLaunch
 from splitbrain.harness.core.protocols.copies import CopySource
+from splitbrain.harness.core.written_secrets import has_written_secret
 
 Command = str | list[str]
 MAX_DEPTH = 20  # of `extends` and `include`
@@ -53,7 +54,7 @@ class Service:
         if keys.get("entrypoint") is not None:  # Docker then drops the image's command
             return []
         from_image = self.launch.entrypoint if key == "entrypoint" else self.launch.command
-        if from_image is None:
+        if from_image is None or has_written_secret(" ".join(from_image)):
             raise Unwritable(f"the image of {self.name} has a password in its {key}")
         return list(map(escape_dollars, from_image))
 
@@ -80,7 +81,7 @@ class _Replacement(dict[str, Any]):
     """A mapping that replaces that of earlier files, and is not merged with it."""
 
 
-class _Loader(yaml.SafeLoader):
+class _Loader(yaml.SafeLoader):  # type: ignore[misc]
     """Knows Compose's tags, and keeps words such as `no` and `010` as they are written."""
 
     def construct_override(self, node: yaml.Node) -> Any:

@@ -20,6 +20,7 @@ from splitbrain.harness.clusters.docker.copies.blueprint import escape_dollars
 from splitbrain.harness.clusters.docker.launches import LAUNCHES_EVENT, ServiceLaunch
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.fixes import Change, Fix, Override
+from splitbrain.harness.core.masking import MASK
 from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.run.overrides.base_backup import guard_base_backup
 from splitbrain.harness.run.overrides.command import format_command
@@ -110,6 +111,8 @@ def _list_edits(fix: Fix, events: Events) -> list[_Edit]:
     launches = msgspec.convert(events.get(LAUNCHES_EVENT, {}).get("nodes", {}), dict[str, ServiceLaunch])
     if not fix.nodes or not launches.keys() >= set(fix.nodes):
         raise Unwritable("Docker did not tell how the containers were started")
+    if any(MASK in launches[node].config_path for node in fix.nodes):
+        raise Unwritable("the path of the configuration has a password in it")
     return [_Edit(launches[node].service, launches[node], fix.change) for node in fix.nodes]
 
 

@@ -6,6 +6,7 @@ import pytest
 
 from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.fixes import list_open_risks
 from splitbrain.harness.check.known_findings import match_known_finding
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.verdict import Anomaly
@@ -323,3 +324,61 @@ def test_a_pause_explains_only_a_stale_read_at_its_end(tmp_path, kind, read_s, b
     run._write()
     results = check_path(tmp_path, CheckRequest(), has_idle_core=False)
     assert results.valid is False and list_blamed(results) == blamed
+
+
+@pytest.mark.parametrize(("fails_over", "blamed"), [(True, "failover"), (False, "crash")])
+def test_a_loss_in_a_clean_stop_gets_its_fix(run, fails_over, blamed):
+    run.add_risks(*MECHANISMS)
+    if fails_over:
+        run.add_failover("stop")
+    else:
+        run.add_fault("stop", ["n1"], 10, 16)
+    assert list_blamed(run.check(lost=range(95, 100))) == [blamed]
+
+
+@pytest.mark.parametrize(
+    ("failure", "has_failed_over", "named"),
+    [
+        ("replica-restart", False, []),
+        ("primary-stop", False, []),
+        ("primary-kill", False, ["crash"]),
+        ("primary-kill", True, ["failover"]),
+        ("primary-isolation", False, []),
+        ("primary-isolation", True, ["failover"]),
+        ("power-cut", False, ["crash", "power-cut"]),
+    ],
+)
+def test_open_risks_are_those_that_the_failure_can_trigger(run, failure, has_failed_over, named):
+    run.add_risks("failover", "crash", "power-cut", "replica-read")
+    if has_failed_over:
+        run.add_failover()
+    run._write()
+    assert [fix.mechanism for fix in list_open_risks(run.folder, failure)] == named
+
+
+TORN_AOF = "# Bad file format reading the append only file appendonly.aof.1.incr.aof: make a backup of your AOF file"
+AHEAD = "[ERROR] Slave I/O: Got fatal error 1236 from master when reading data from binary log"
+NOT_EMPTY = 'pg_basebackup: error: directory "/data" exists but is not empty'
+
+
+@pytest.mark.parametrize(
+    ("fault", "node", "line", "setting", "advice"),
+    [
+        ("power", "n2", TORN_AOF, "appendfsync=always", ["redis-check-aof --fix", "Sync"]),
+        ("kill", "n2", TORN_AOF, "appendfsync=always", []),
+        ("power", "n2", AHEAD, "sync_binlog=1", ["sync_binlog"]),
+        ("power", "n2", AHEAD, "other=1", []),  # the log may have been purged
+        ("kill", "n2", NOT_EMPTY, "fsync=on", ["pg_basebackup"]),
+        ("kill", "n3", NOT_EMPTY, "fsync=on", []),  # its script went on
+    ],
+)
+def test_a_node_that_stays_broken_gets_the_fix_for_what_it_logged(run, fault, node, line, setting, advice):
+    risk = {"mechanisms": ["power-cut"], "says": "it is unsynced", "action": "Sync", "change": {"settings": [setting]}}
+    run.add_event(0, "start", wall_ns=0)
+    run.add_event(0, "risks", found=[{"risk": risk, "client": False, "nodes": ["n1"]}])
+    run.add_fault(fault, NODES, 10, 12)
+    run.add_event(39, "not-recovered", node="n2", waited_s=5, says="refused")
+    (run.folder / "logs" / node).mkdir(parents=True)
+    (run.folder / "logs" / node / "service.log").write_text(f"00:00:13.000 {line}\n")
+    for fix, words in zip(run.check().fixes, advice, strict=True):
+        assert words in fix.action

@@ -101,6 +101,11 @@ def test_variables_stay_unexpanded_through_anchors_extends_and_include(monkeypat
     assert read_changed() == {"command": ["--requirepass", "${PASSWORD}", "--appendfsync", "no", *FLAGS]}
 
 
+def test_a_value_that_begins_like_the_safe_one_is_overridden():
+    changed = change_service({"command": "--sync_binlog=1000"}, Change("mysql", ("sync_binlog=1",)))
+    assert changed["command"].split()[-1] == "--sync_binlog=1"
+
+
 def test_bitnamis_variable_keeps_its_flags():
     changed = change_service({"environment": ["REDIS_EXTRA_FLAGS=--port ${PORT}", "REDIS_PASSWORD=hunter2"]}, launch=BITNAMI)
     assert changed == {"environment": {"REDIS_EXTRA_FLAGS": "--port ${PORT} --appendfsync always"}}
