@@ -27,6 +27,7 @@ from splitbrain.checkers.transactions.txns import to_json_value
 from splitbrain.harness.check.final_state import COUNTER_AMOUNT
 from splitbrain.harness.check.parse_cache import cached_parser
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.check.write_account import WriteAccount
 from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
@@ -97,7 +98,8 @@ class Counter:
         findings = Findings(context.expected, [IMPOSSIBLE, OUTSIDE, BACKWARDS])
         outcomes = {"ok": 0, "fail": 0, "info": 0}
         values: list[int] = []
-        furthest, at_end, unknown = 0, AtEnd(COUNTER_AMOUNT), ""
+        account = WriteAccount(COUNTER_AMOUNT, history, context)
+        furthest, unknown = 0, ""
         sample = take_sample("counter", history, self.starts, context)
         for key, acts in acts_by_key(sample.history).items():
             adds, reads = _split_adds_and_reads(acts, self.starts)
@@ -109,7 +111,7 @@ class Counter:
             possible_reads = [read for read in reads if overall_bounds[0] <= read.given <= overall_bounds[1]]
             session_checks = check_sessions(adds, possible_reads, overall_bounds)
             in_bounds, bounded_reads = [], compute_bounds(adds, reads)
-            final_calls = record_final_shortfall(at_end, bounded_reads, context)
+            final_calls = _settle(account, key, bounded_reads, context)
             if not context.phases and not context.is_run:
                 final_calls, undecided = _find_file_final_reads(history, adds, bounded_reads, context)
                 unknown = unknown or (undecided and format_key_prefix(key) + undecided)
@@ -146,8 +148,7 @@ class Counter:
             facts.update(lowest=min(values) + self.starts, highest=max(values) + self.starts)
         doubt = doubt_closing_read(unknown, context) if unknown else ""
         verdict = findings.verdict(facts, doubt if values else "no read succeeded, so nothing was observed")
-        verdict.at_end = [at_end] if at_end.acknowledged else []
-        return verdict
+        return account.close(verdict)
 
 
 Adds = list[tuple[Act, int]]  # adds that may have happened, by invocation
@@ -182,6 +183,18 @@ def compute_bounds(adds: Adds, reads: Sequence[Act]) -> list[BoundedRead]:
         BoundedRead(read, sums_completed(read.call)[0] + sums_begun(read.ret)[1], sums_begun(read.ret)[0] + sums_completed(read.call)[1])
         for read in reads
     ]
+
+
+def _settle(account: WriteAccount, key: Hashable, bounded_reads: Sequence[BoundedRead], context: CheckContext) -> frozenset[int]:
+    """Enter a counter into the account of writes. Return the final reads that no model allows to be wrong."""
+    if (doubt := account.find_doubt(key)) is not None:
+        counts = AtEnd(COUNTER_AMOUNT)
+        record_final_shortfall(counts, bounded_reads, context)
+        if missing := counts.on_no_node + counts.on_some_nodes:
+            account.add_present(max(0, counts.acknowledged - missing))
+            account.add_undecided((), doubt, missing)
+            return frozenset()
+    return record_final_shortfall(account.at_end, bounded_reads, context)
 
 
 def record_final_shortfall(at_end: AtEnd, bounded_reads: Sequence[BoundedRead], context: CheckContext) -> frozenset[int]:

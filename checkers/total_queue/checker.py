@@ -178,6 +178,9 @@ class TotalQueue:
             self._check_taken(key, queue, findings)
             if (why := _settle(key, queue, findings, account)) is not None:
                 unknown_reasons.append(format_key_prefix(key) + why)
+            # No read shows an element and leaves it there, so its dates say something new only about faults and limits.
+            if (context.is_run or context.max_loss) and account.find_doubt(key) is None:
+                account.date(_list_gaps(queue))
         names = ("attempted", "acknowledged", "dequeued", "lost", "unexpected", "duplicated", "recovered")
         facts.update(lost=findings.counts[LOST], unexpected=findings.counts[PHANTOM], duplicated=findings.counts[DUPLICATE])
         reason = "; ".join(unknown_reasons[:4])
@@ -223,10 +226,15 @@ def _settle(key: Hashable, queue: Queue, findings: Findings, account: WriteAccou
     account.add_lost([act.ret for act in lost])
     account.add_undecided((), MAYBE_TAKEN, len(missing) - len(lost))
     account.add_undecided((), NOT_READ, queue.remaining.total() - len(missing))
-    if queue.emptied is not None and len(lost) == len(missing):  # otherwise it is unknown which are lost
-        emptied = ReadResult(queue.emptied.call, queue.emptied.ret, ())
-        account.date(Gap(act.ret, act.call, emptied.ret, (emptied,)) for act in lost)
     return _check_missing(key, queue, findings)
+
+
+def _list_gaps(queue: Queue) -> list[Gap]:
+    """Return when the lost elements disappeared; nothing if takes of unknown outcome leave open which these are."""
+    if queue.emptied is None or any(queue.crashed.values()):
+        return []
+    emptied = ReadResult(queue.emptied.call, queue.emptied.ret, ())
+    return [Gap(act.ret, act.call, emptied.ret, (emptied,)) for act in queue.list_missing()]
 
 
 def _check_missing(key: Hashable, queue: Queue, findings: Findings) -> str | None:

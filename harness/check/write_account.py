@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from splitbrain.harness.check.final_state import COUNTER_AMOUNT
 from splitbrain.harness.check.loss_windows import STRICT_MODELS, find_losses
 from splitbrain.harness.check.losses import Gap
 from splitbrain.harness.check.protocol import CheckContext
@@ -153,6 +154,8 @@ class WriteAccount:
         remarks: list[Reason] = []
         for why, count in (+self._undecided).items():
             writes = format_count(self.at_end.acknowledged, "acknowledged write")
+            if self.at_end.of == COUNTER_AMOUNT:
+                writes = f"the acknowledged total of {self.at_end.acknowledged:,}"
             stated = Reason(why.code, f"{count:,} of {writes} {'is' if count == 1 else 'are'} undecided", why.headline, why.hint)
             (remarks if why in TOLERATED else obstacles).append(stated)
         # A conflict counts even if it names no write of the history.

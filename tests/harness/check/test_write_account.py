@@ -12,6 +12,7 @@ from splitbrain.checkers.set_full import SetFull
 from splitbrain.checkers.total_queue import TotalQueue
 from splitbrain.harness.check.verify import check_and_verify
 from splitbrain.harness.check.write_fates import find_fates
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.report.summary import describe_headline
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun, to_ns
 from testkit.checkers.histories_fates import CACHED, KEPT, LATE, LOST, QUEUED, RUNS, SEEN_THEN_LOST, UNREAD
@@ -117,6 +118,18 @@ def test_the_last_append_is_lost_without_a_cycle():
     assert not list_append.verify_witness(
         history, replace(loss, witness=loss.witness | {"append": kept.index, "element": kept.value[0][2]})
     )
+
+
+@pytest.mark.parametrize(("is_arriving", "valid", "counts"), [(True, "unknown", (0, 3)), (False, False, (3, 0))])
+def test_a_counter_that_still_rises_is_undecided(is_arriving, valid, counts):
+    run = SimulatedRun()
+    run.add_call(1, 2, 0, "add", 5, "n1")
+    run.add_call(33.1, 33.2, 1, "read", None, "n1", result=2)
+    if is_arriving:
+        run.emit(33.5, "writes-in-doubt", kind="still-arriving", says="data was still arriving")
+    history, context = run.finish()
+    verdict = check_and_verify(find("checkers", "counter")(), history, replace(context, expected="eventual"))
+    assert (verdict.valid, (verdict.at_end[0].on_no_node, verdict.at_end[0].undecided)) == (valid, counts)
 
 
 def miss_in_sample(run, fate, is_complete=True):
