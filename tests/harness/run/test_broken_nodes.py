@@ -44,12 +44,15 @@ def run_with_absence(folder, lines, until_s=math.inf, absent=("n1",), reply="ref
             await self.open()
             await super().add(key, value)
 
+    def log_lines(number):
+        with open(folder / "logs" / absent[0] / "service.log", "a") as file:
+            file.writelines(f"12:00:00.000 2027-01-02 12:00:00.{number} [{number}] {line.format(number)}\n" for line in lines)
+
     async def write_log():
         (folder / "logs" / absent[0]).mkdir(parents=True)
         await asyncio.sleep(logs_from_s)
         for number in count():
-            with open(folder / "logs" / absent[0] / "service.log", "a") as file:
-                file.writelines(f"12:00:00.000 2027-01-02 12:00:00.{number} [{number}] {line.format(number)}\n" for line in lines)
+            log_lines(number)
             await asyncio.sleep(2)
 
     async def beside(run):
