@@ -46,6 +46,13 @@ class _Edit(NamedTuple):
     change: Change
 
 
+class _Dumper(yaml.SafeDumper):  # type: ignore[misc]
+    """Writes a script as a block, as its author did."""
+
+    def represent_scalar(self, tag: str, value: str, style: str | None = None) -> Any:
+        return super().represent_scalar(tag, value, "|" if "\n" in value else style)
+
+
 def write_override(folder: Path, plan: Plan, parts: Sequence[Results], other_options: Sequence[str] = ()) -> Override:
     """Write the override for the fixes of these runs into the folder. `plan` and `other_options` are those of the user's request."""
     override = Override()
@@ -157,7 +164,9 @@ def _store(folder: Path, services: Sequence[Service], override: Override) -> Ove
         if version := read_document(Path(services[0].source.files[0])).get("version"):  # Compose 1 wants the same in all files
             document["version"] = version
         document["services"] = {service.name: _store_service(folder, service) for service in services}
-        replace_file(folder / OVERRIDE_FILE, header + yaml.safe_dump(document, sort_keys=False, width=math.inf, allow_unicode=True))
+        replace_file(
+            folder / OVERRIDE_FILE, header + yaml.dump(document, Dumper=_Dumper, sort_keys=False, width=math.inf, allow_unicode=True)
+        )
     except (OSError, Unwritable) as error:
         return Override(unapplied=override.unapplied | dict.fromkeys(override.applied, f"{OVERRIDE_FILE} could not be written: {error}"))
     return msgspec.structs.replace(override, file=OVERRIDE_FILE)
