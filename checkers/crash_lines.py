@@ -19,7 +19,8 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from splitbrain.checkers.crash_signs import Death, match_sign
-from splitbrain.checkers.log_records import ECHO, ERROR, FATAL, INFO, MAX_LINE_CHARS, LogRecord, parse_record, strip_escapes
+from splitbrain.checkers.log_records import ECHO, ERROR, FATAL, INFO, MAX_LINE_CHARS, LogRecord, parse_record
+from splitbrain.harness.core.util.colours import strip_colours
 from splitbrain.harness.core.util.formatting import shorten
 
 MAX_TRACE_LINES = 200  # that are searched for the place in the source
@@ -136,7 +137,7 @@ def find_crash_line(output: Sequence[str], first_recent: int = 0) -> CrashLine |
     The process lived on for a while after the lines before `first_recent`. Of those, only aborts and signals count, and only as a last
     resort: writing a core file takes time.
     """
-    lines = [strip_escapes(line) for line in output]
+    lines = [strip_colours(line) for line in output]
     recent, earlier = range(first_recent, len(lines)), range(first_recent)
     return (
         _find_abort(lines, recent)
@@ -151,7 +152,7 @@ def find_crash_line(output: Sequence[str], first_recent: int = 0) -> CrashLine |
 
 def quote_crash_line(output: Sequence[str], position: int) -> CrashLine:
     """Return a line that is known to be the reason for a crash, with what the lines around it add."""
-    return _read_crash([strip_escapes(line) for line in output], position)
+    return _read_crash([strip_colours(line) for line in output], position)
 
 
 def _find_abort(lines: Sequence[str], positions: range) -> CrashLine | None:

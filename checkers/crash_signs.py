@@ -12,7 +12,8 @@ from enum import IntEnum
 from itertools import islice
 from typing import NamedTuple
 
-from splitbrain.checkers.log_records import ECHO, FATAL, MAX_LINE_CHARS, LogRecord, parse_record, strip_escapes
+from splitbrain.checkers.log_records import ECHO, FATAL, MAX_LINE_CHARS, LogRecord, parse_record
+from splitbrain.harness.core.util.colours import strip_colours
 from splitbrain.harness.store.logs import PlacedLine
 
 BATCH_LINES, FOLLOWING_LINES = 256, 12
@@ -98,6 +99,8 @@ _RUNTIME_FORMATS = (
     SignFormat(Death.ABORTED, "AddressSanitizer", r"==\d+==ERROR: AddressSanitizer: "),
     SignFormat(Death.ABORTED, "panic: ", r"panic: ", then=_GO_TRACE),
     SignFormat(Death.ABORTED, "fatal error: ", r"fatal error: ", then=_GO_TRACE),
+    SignFormat(Death.TRAPPED, "SIG", rf"{_TRAP_NAME}: ", then=r"PC=0x"),
+    SignFormat(Death.ABORTED, "SIG", r"SIGABRT: ", then=r"PC=0x"),
     SignFormat(Death.TRAPPED, " at pc=", rf"# +{_TRAP_NAME} \(0x\w+\) at pc="),  # Java
     SignFormat(Death.ABORTED, "Internal Error", r"# +Internal Error \(.*\), pid=\d+"),
     SignFormat(Death.ABORTED, "Terminating due", r"Terminating due to java\.lang\.OutOfMemoryError"),
@@ -115,6 +118,7 @@ _ORDER_FORMATS = (
     SignFormat(Death.ORDERED, "immediate shutdown", r"received immediate shutdown request"),
     SignFormat(Death.ORDERED, "recalcitrant", r"issuing SIG\w+ to recalcitrant children"),
     SignFormat(Death.ORDERED, "aborting Postgres", r"Timeout during postmaster stop, aborting Postgres"),  # Patroni
+    SignFormat(Death.ORDERED, "Shutdown complete", r"\S+: Shutdown complete"),  # mysqld_safe also restarts MySQL on request
     SignFormat(Death.ORDERED, "WORKER TIMEOUT", r"WORKER TIMEOUT \(pid:\d+\)"),  # gunicorn
 )
 _FORMATS = (
@@ -149,13 +153,13 @@ def match_sign(lines: Sequence[str], position: int) -> SignFormat | None:
 def _classify_origin(line: str, record: LogRecord) -> str:
     if record.is_postgres:
         return POSTGRES
-    return BARE if strip_escapes(line).startswith(record.message) else record.level
+    return BARE if strip_colours(line).startswith(record.message) else record.level
 
 
 def _fits(form: SignFormat, record: LogRecord, following: Sequence[str]) -> bool:
     if not re.match(form.pattern, record.message):
         return False
-    return bool(re.match(form.then, "".join(f"{strip_escapes(line[:MAX_LINE_CHARS])}\n" for line in following)))
+    return bool(re.match(form.then, "".join(f"{strip_colours(line[:MAX_LINE_CHARS])}\n" for line in following)))
 
 
 def find_signs(log: Iterable[PlacedLine]) -> Iterator[Sign]:

@@ -87,7 +87,8 @@ class CrashEvidence:
         """A signal from outside is its own reason. Otherwise the process has usually logged a better one than the sign."""
         sign = next(sign for sign in end.signs if sign.form.death is end.death)
         last = end.signs[-1]
-        lines = self._read_lines(end, end.time - RECENT_NS, last.line.time + BURST_NS)
+        trace_ns = 0 if last.form.is_from_parent else BURST_NS  # a parent's report comes after the stack trace
+        lines = self._read_lines(end, end.time - RECENT_NS, last.line.time + trace_ns)
         last_position = bisect_left(lines, last.line.offset, key=lambda line: line.offset)
         del lines[last_position + (1 if last.form.is_from_parent else MAX_TRACE_LINES) :]
         offsets = [line.offset for line in lines]

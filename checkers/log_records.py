@@ -11,6 +11,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from splitbrain.harness.core.util.colours import strip_colours
+
 MAX_LINE_CHARS = 1000  # that are searched and quoted
 FATAL, ERROR, INFO = "fatal", "error", "info"
 ECHO = "echo"  # the line repeats a client's text
@@ -26,7 +28,6 @@ _LEVEL_FIELDS = ("level", "log.level", "@level", "severity", "s")
 _MESSAGE_FIELDS = ("msg", "message", "@message")
 _DETAIL_FIELDS = ("error", "err", "error.type", "error.message", "attr")
 
-_ESCAPE = re.compile(r"\x1b\[[0-9;:?]*[A-Za-z]")
 _TIME = r"(?:\d{4}[-/.]\d\d[-/.]\d\d|\d{6})[T ,] ?\d?\d:\d\d:\d\d[\d.,:+Z-]*"
 _LEVEL = r"(?P<level>(?i:fatal|ftl|panic|crit(?:ical)?|emerg|alert|err(?:or)?|warn(?:ing)?|wrn|info?|note|notice|system|debug|dbg|trace))"
 _POSTGRES_LEVEL = r"(?P<level>LOG|ERROR|FATAL|PANIC|WARNING|NOTICE|INFO|DEBUG|STATEMENT|DETAIL|CONTEXT|QUERY|HINT|LOCATION)"
@@ -60,14 +61,9 @@ class LogRecord(NamedTuple):
     is_postgres: bool = False
 
 
-def strip_escapes(line: str) -> str:
-    """Return a line without colours and other commands for a terminal."""
-    return _ESCAPE.sub("", line)
-
-
 def parse_record(line: str) -> LogRecord:
     """Split a line. One of an unknown format is all message, with its indentation."""
-    line = strip_escapes(line)
+    line = strip_colours(line)
     if line.startswith("{") and (record := _parse_json(line)) is not None:
         return record
     line = line[:MAX_LINE_CHARS]

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
+from splitbrain.checkers.crash_lines import find_crash_line
 from splitbrain.checkers.crash_rulings import FINDINGS, STOPPING_NS, Ruling
 from splitbrain.checkers.crash_signs import Death
 from splitbrain.checkers.crashes import Crash, CrashEvidence
@@ -42,6 +43,12 @@ class UnexpectedExit:
 
     def __init__(self, **options: Any) -> None:
         self.options = options
+
+    @staticmethod
+    def quote_reason(output: Sequence[str]) -> str:
+        """Return the reason for the crash that ended this output, or "". The harness asks this about a service that failed to start."""
+        reason = find_crash_line(output)
+        return "" if reason is None else reason.quote
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with a reason and an anomaly for each different crash. Repeats fill the anomalies up to 8."""
