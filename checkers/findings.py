@@ -98,7 +98,9 @@ class Findings:
             return True
         if self._implied is None:
             implies = load_model_table().implies
-            self._implied = implies[model_named(self.expected)] | implies[model_named(self.expected, transactions=False)]
+            self._implied = implies[model_named(self.expected)]
+            if model_named(self.expected) == "causal":
+                self._implied |= implies["causal-cerone"]
             if "linearizable" in self._implied:  # ops on several parts of one linearizable object are transactions in real time
                 self._implied |= implies["strict-serializable"]
         return not self._implied.isdisjoint(models)

@@ -4,7 +4,8 @@ Every transaction checker reports the models that its anomalies rule out and tho
 (data/models.tsv), exported from Elle's public functions. An anomaly rules out a model if that model, or one that it implies, prohibits the
 anomaly or one that the anomaly implies.
 
-`linearizable` and ten other models prohibit nothing in that table, so a history of transactions can neither violate nor confirm them.
+`linearizable` and ten other models prohibit nothing in that table, so anomalies alone neither violate nor confirm them.
+transactions/session_models.py defines those that include each process's order for transactions.
 """
 
 from __future__ import annotations
@@ -70,9 +71,7 @@ def _transitive_closure(edges: Mapping[str, Iterable[str]]) -> dict[str, frozens
 
 
 def model_named(name: str, *, transactions: bool = True) -> str:
-    """Return a model's canonical name, or raise UsageError if it is unknown. For transactions, `causal` means causal-cerone."""
-    if transactions and name == "causal":
-        return "causal-cerone"
+    """Return a model's canonical name, or raise UsageError if it is unknown. `transactions` has no effect on it."""
     known = load_model_table().names
     lowered = {other.lower(): model for other, model in known.items()}
     if name.lower() not in lowered:

@@ -17,7 +17,7 @@ def resolve_object_model(expected: str) -> str:
     """Return the model's canonical name. An empty name means linearizable."""
     if not expected or expected in STRICT_MODELS:
         return expected or "linearizable"
-    return model_named(expected, transactions=False)
+    return model_named(expected)
 
 
 def check_weaker_model(checker: Checker | None, model: str, history: History, context: CheckContext, strict: Verdict) -> Verdict:

@@ -26,6 +26,7 @@ from splitbrain.checkers.transactions.component_graph import ComponentGraph
 from splitbrain.checkers.transactions.components import cyclic_components, strong_components, with_real_time
 from splitbrain.checkers.transactions.cycles import Cycle, find_component_cycles
 from splitbrain.checkers.transactions.edges import RW, group_by_source
+from splitbrain.checkers.transactions.session_models import CAUSAL, MICRO_OP_MODELS, SUFFICIENT_LEVELS
 from splitbrain.checkers.transactions.txns import NEVER, Txn, format_value, read_list_txns
 from splitbrain.checkers.transactions.verdicts import (
     DECIDED_MODELS,
@@ -84,8 +85,20 @@ class ListAppend:
 
     def _check_history(self, history: History, context: CheckContext) -> Verdict:
         expected = self.consistency or model_named(context.expected or STRICT_SERIALIZABLE)
+        verdict = self._check_dependencies(history, expected)
+        if expected not in (CAUSAL, *MICRO_OP_MODELS) or self.overwrites:
+            return verdict
+        if not any(reason.code == "model-not-decided" for reason in verdict.list_reasons()):
+            return verdict
+        from splitbrain.checkers.list_append.session_models import decide_session_model
+
+        return decide_session_model(read_list_txns(history), expected, verdict)
+
+    def _check_dependencies(self, history: History, expected: str) -> Verdict:
         if self.overwrites:
             return check_list_txns(read_list_txns(history), expected, frozenset({"read-uncommitted"}), overwrites=True)
+        if history.by_sessions and expected in SUFFICIENT_LEVELS:
+            return _check_with_process_order(read_list_txns(history), expected)
         if history.by_sessions:
             txns = [txn._replace(ret=NEVER) for txn in read_list_txns(history)]
             return check_list_txns(txns, expected, UNTIMED_MODELS, "this file has only the order within each process")
@@ -94,6 +107,18 @@ class ListAppend:
         return check_list_txns(
             read_list_txns(history), expected, crowd=lambda: _check_with_arrays(history, expected) if not _is_large(history) else None
         )
+
+
+def _check_with_process_order(txns: Sequence[Txn], expected: str) -> Verdict:
+    """Check a history whose positions give each process's order, but not real time."""
+    decided = UNTIMED_MODELS | {model for model in DECIDED_MODELS if model.startswith("strong-session-")}
+    verdict = check_list_txns(txns, expected, decided)
+    if not verdict.counts:
+        return verdict
+    counts = Counter({type_: count for type_, count in verdict.counts.items() if not type_.endswith("-realtime")})
+    anomalies = [anomaly for anomaly in verdict.anomalies if anomaly.type in counts]
+    verdict.facts.pop("also_not", None)
+    return build_verdict(counts, anomalies, expected, verdict.facts, frozenset(verdict.holds))
 
 
 def _is_large(history: History) -> bool:

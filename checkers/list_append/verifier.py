@@ -1,6 +1,6 @@
 """Verify a list-append witness against the history, edge by edge, using only the definitions.
 
-To stay independent of the checker, this module uses nothing else in the package: it reads the ops itself and derives version orders
+To stay independent of the checker, this module uses none of its code: it reads the ops itself and derives version orders
 naively.
 """
 
@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+from splitbrain.checkers.list_append.session_verifier import verify_steps
 from splitbrain.checkers.transactions.txns import select_mops_op, to_hashable
 from splitbrain.checkers.transactions.verifier import classify_cycle, contains_value, is_same_value, is_simple_cycle
 from splitbrain.harness.core.verdict import Anomaly
@@ -36,6 +37,8 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         txn.mops != quoted["value"] for txn, quoted in zip(quoted_txns, anomaly.witness["txns"], strict=True)
     ):
         return False
+    if "steps" in anomaly.witness:
+        return verify_steps(anomaly, txns_by_name)
     if "lines" in anomaly.witness:
         return _verify_refutation(anomaly, txns_by_name, list(txns.values()))
     edges = anomaly.witness["edges"]

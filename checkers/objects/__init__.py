@@ -35,11 +35,12 @@ def _describe_model(model: str, *words: str, own: Iterable[str] = (), reads: Ite
 
 
 def _choose_txn_model(history: History, expected: str) -> str:
-    """Return rw-register if an isolation level is expected, which only it can decide, and all written values differ, as it requires."""
-    from splitbrain.checkers.models import model_named, prohibited
+    """Return rw-register for an isolation level or a session model, which only it decides, if all written values differ, as it requires."""
+    from splitbrain.checkers.models import model_named
+    from splitbrain.checkers.transactions.session_models import list_prohibited_types
 
     level = model_named(expected)
-    if level == "strict-serializable" or not prohibited(level):
+    if level == "strict-serializable" or not list_prohibited_types(level):
         return ""
     txns = (split_keyed_txn(op.value) for op in history.ops if op.is_client and op.type == INVOKE)
     mops = [[f, txn.key, key, value] for txn in txns if txn is not None for f, key, value in txn.mops if f != "r"]

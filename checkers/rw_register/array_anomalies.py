@@ -18,7 +18,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from splitbrain.checkers.models import implied, ruled_out
+from splitbrain.checkers.models import implied
 from splitbrain.checkers.rw_register.complete import (
     CAUSAL,
     MAX_TXNS_FOR_ALL_MODELS,
@@ -49,6 +49,7 @@ from splitbrain.checkers.rw_register.versions import Key, Write
 from splitbrain.checkers.transactions.array_graph import Components, Graph, find_components, is_acyclic, label_components
 from splitbrain.checkers.transactions.edges import WR, WW
 from splitbrain.checkers.transactions.lazy_txns import LazyTxns
+from splitbrain.checkers.transactions.session_models import list_prohibited_types
 from splitbrain.checkers.transactions.txns import READ, UNSEEN, WRITE, Mop, Txn
 from splitbrain.checkers.transactions.verdicts import (
     DECIDED_WITHOUT_RW,
@@ -156,7 +157,8 @@ def check_register_columns(
     counts = Counter(finding.type for finding in findings)
     counts.update(cycle.type for cycle in cycles)
     counts.update({"fractured-read": len(fractured_reads)} if fractured_reads else {})
-    searched = SearchResult() if expected in ruled_out(counts) else _decide_open_model(txns, expected, problem, failed_between)
+    is_violated = not list_prohibited_types(expected).isdisjoint(counts)
+    searched = SearchResult() if is_violated else _decide_open_model(txns, expected, problem, failed_between)
     if searched is None:
         return None
     anomalies = [explain_finding(finding) for finding in select_findings(findings, MAX_SHOWN)]

@@ -26,6 +26,7 @@ from splitbrain.checkers.rw_register.phenomena import find_phenomena
 from splitbrain.checkers.rw_register.version_order import ASSUMABLE
 from splitbrain.checkers.rw_register.versions import Versions
 from splitbrain.checkers.transactions.initial_value import InitialValueOption, replace_initial_in_columns
+from splitbrain.checkers.transactions.session_models import list_prohibited_types
 from splitbrain.checkers.transactions.txns import NEVER, Txn, format_value, read_register_txns
 from splitbrain.checkers.transactions.verdicts import (
     DECIDED_MODELS,
@@ -135,6 +136,8 @@ def check_register_txns(txns: Sequence[Txn], expected: str, assumed: Sequence[st
     if not counts and not any(reading.txn.outcome == OK for key in versions.keys.values() for reading in key.readings):
         return Verdict.unknown("nothing-observed", "no transaction that read anything succeeded, so nothing was observed", facts=facts)
     violated = ruled_out(counts)
+    if not list_prohibited_types(expected).isdisjoint(counts):
+        violated |= {expected}
     searched = run_complete_searches(original_txns, expected, violated, assumed, by_sessions=by_sessions)
     # The searches may find a type that the rules have already reported. Keep only the new types.
     new_anomalies = [anomaly for anomaly in searched.anomalies if anomaly.type not in counts]

@@ -17,6 +17,7 @@ from splitbrain.checkers.models import implied
 from splitbrain.checkers.rw_register.fast import has_serial_order
 from splitbrain.checkers.rw_register.version_order import LINEARIZABLE, SEQUENTIAL
 from splitbrain.checkers.rw_register.versions import Versions
+from splitbrain.checkers.transactions import session_models
 from splitbrain.checkers.transactions.txns import READ, UNSEEN, Txn
 from splitbrain.harness.core.op import INFO, OK
 from splitbrain.harness.core.verdict import Anomaly, Verdict
@@ -45,6 +46,8 @@ def run_complete_searches(
 ) -> SearchResult:
     """Decide the promised model unless it is already violated. For a small history, decide the other models too."""
     result = SearchResult()
+    if expected == session_models.SEQUENTIAL:
+        expected = session_models.SESSION_SERIALIZABLE
     models_to_decide = [expected] if expected not in violated else []
     if len(txns) <= MAX_TXNS_FOR_ALL_MODELS:
         models_to_decide += [model for model in (CAUSAL, *SEARCHABLE_MODELS) if model not in violated and model != expected]
@@ -52,42 +55,58 @@ def run_complete_searches(
         if model in result.holds or model in violated:
             continue
         previous_reason = result.undecided
-        violated |= (
-            _decide_causal(txns, result, assumed)
-            if model == CAUSAL
-            else _decide_by_order(txns, model, result, assumed, by_sessions, expected)
-        )
+        if model in (CAUSAL, session_models.CAUSAL):
+            violated |= _decide_causal(txns, model, result, assumed)
+        elif model in session_models.MICRO_OP_MODELS:
+            violated |= _decide_by_micro_ops(txns, model, result, assumed)
+        else:
+            violated |= _decide_by_order(txns, model, result, assumed, by_sessions, expected)
         # Only the reason why the promised model is undecided is reported.
         if model != expected:
             result.undecided = previous_reason
     return result
 
 
-def _decide_causal(txns: Sequence[Txn], result: SearchResult, assumed: Sequence[str]) -> frozenset[str]:
+def _decide_by_micro_ops(txns: Sequence[Txn], model: str, result: SearchResult, assumed: Sequence[str]) -> frozenset[str]:
+    """Decide PRAM or a session guarantee, apart from the user's assumptions. Update `result` and return the violated models."""
+    from splitbrain.checkers.rw_register.micro_ops import check_micro_ops
+
+    verdict = check_micro_ops(txns, model)
+    if verdict.valid == "unknown":
+        result.undecided = verdict.reason
+    elif verdict.valid and not _satisfies_assumptions(model, assumed):
+        result.undecided = _format_assumption_reason(model)
+    elif verdict.valid:
+        result.holds.add(model)
+    return _add_anomalies(result, verdict)
+
+
+def _decide_causal(txns: Sequence[Txn], model: str, result: SearchResult, assumed: Sequence[str]) -> frozenset[str]:
     """Decide causal consistency, apart from the user's assumptions. Update `result` and return the violated models."""
     from splitbrain.checkers.weak_isolation.checker import build_level_verdict
     from splitbrain.checkers.weak_isolation.levels import check_levels
 
-    level_result = check_levels(txns, sessions=False)
+    sessions = model == session_models.CAUSAL
+    level_result = check_levels(txns, sessions=sessions)
     if level_result.violated_level is not None:
-        return _add_anomalies(result, build_level_verdict(level_result, CAUSAL, False))
+        return _add_anomalies(result, build_level_verdict(level_result, model, False))
     if level_result.unclear is not None:  # an ambiguous read was left out, which can only hide an anomaly
-        result.undecided = f"whether {CAUSAL} holds is not known: {build_level_verdict(level_result, CAUSAL, False).reason}"
+        result.undecided = f"whether {model} holds is not known: {build_level_verdict(level_result, model, False).reason}"
         return frozenset()
-    if not _satisfies_assumptions(CAUSAL, assumed):
-        result.undecided = _format_assumption_reason(CAUSAL)
+    if not _satisfies_assumptions(model, assumed):
+        result.undecided = _format_assumption_reason(model)
         return frozenset()
     info_readers = [txn for txn in txns if txn.outcome == INFO and any(mop.kind == READ and mop.value is not UNSEEN for mop in txn.mops)]
-    if info_readers and not _is_causal_with_info_reads(txns):
+    if info_readers and not _is_causal_with_info_reads(txns, sessions):
         result.undecided = (
-            f"#{info_readers[0].call}, whose outcome is unknown, reports what it read; this checker cannot decide {CAUSAL} with such reads"
+            f"#{info_readers[0].call}, whose outcome is unknown, reports what it read; this checker cannot decide {model} with such reads"
         )
         return frozenset()
-    result.holds |= implied([CAUSAL])
+    result.holds |= implied([CAUSAL, model])
     return frozenset()
 
 
-def _is_causal_with_info_reads(txns: Sequence[Txn]) -> bool:
+def _is_causal_with_info_reads(txns: Sequence[Txn], sessions: bool) -> bool:
     """Return whether causal consistency still holds when the reads of observed transactions with unknown outcome count too."""
     from splitbrain.checkers.weak_isolation.levels import check_levels
 
@@ -95,7 +114,8 @@ def _is_causal_with_info_reads(txns: Sequence[Txn]) -> bool:
     if versions.repeated is not None:  # unknown which writer of a value was observed
         return False
     committed = versions.committed
-    return check_levels([txn._replace(outcome=OK) if committed[txn.number] else txn for txn in txns], sessions=False).violated_level is None
+    acknowledged = [txn._replace(outcome=OK) if committed[txn.number] else txn for txn in txns]
+    return check_levels(acknowledged, sessions=sessions).violated_level is None
 
 
 def _decide_by_order(

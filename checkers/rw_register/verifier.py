@@ -55,6 +55,8 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
     An edge "by" an assumed source (wfr-keys, sequential-keys, linearizable-keys) is verified under that assumption.
     """
+    if "micro_ops" in anomaly.witness:
+        return of_levels(history, anomaly)
     if "edges" not in anomaly.witness:
         return of_orders(history, anomaly)
     if any("reader" in part for part in (anomaly.witness, *anomaly.witness["edges"])):  # found by the search for causal orders

@@ -15,18 +15,19 @@ from contextlib import contextmanager
 from typing import Any, ClassVar
 
 from splitbrain.checkers import signatures
-from splitbrain.checkers.models import load_model_table, model_named, prohibited, strongest, weakest
+from splitbrain.checkers.models import implied, load_model_table, model_named, prohibited, strongest, weakest
 from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.serial.certificate import respects_time_order
 from splitbrain.checkers.serial.decide import DEFAULT_BUDGET, MODELS, Decision, decide_model
 from splitbrain.checkers.serial.explanation import explain_finding, explain_refutation, sort_weakest_first
 from splitbrain.checkers.serial.problem import Finding
 from splitbrain.checkers.transactions.initial_value import InitialValueOption
+from splitbrain.checkers.transactions.session_models import SEQUENTIAL, SESSION_SERIALIZABLE
 from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn, read_register_txns
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 
 MAX_SHOWN = 8
@@ -57,16 +58,37 @@ class Serial(InitialValueOption):
     @staticmethod
     def decides(expected: str) -> bool:
         """Return whether the promised model is one of the six that this checker decides."""
-        return model_named(expected) in MODELS
+        return model_named(expected) in (*MODELS, SEQUENTIAL)
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with the facts "txns", "ok", "fail", "info", "keys", "conflicts" and "choices"."""
         default = "serializable" if history.by_sessions else "strict-serializable"
         expected = self.consistency or model_named(context.expected or default)
+        searched = SESSION_SERIALIZABLE if expected == SEQUENTIAL else expected
         first = 0 if history.header.get("first_txn") else None
         with _gc_disabled():
             txns = self.replace_initial(read_register_txns(history))
-            return self.add_initial_note(check_serial(txns, expected, by_sessions=history.by_sessions, first=first, budget=self.budget))
+            verdict = check_serial(txns, searched, by_sessions=history.by_sessions, first=first, budget=self.budget)
+            if verdict.valid is True and history.by_sessions:
+                verdict.set_reasons(*_note_session_order(txns, searched, verdict, first))
+        if expected == SEQUENTIAL:
+            for anomaly in verdict.anomalies:
+                anomaly.rules_out = [*anomaly.rules_out, SEQUENTIAL]
+        return self.add_initial_note(verdict)
+
+
+def _note_session_order(txns: Sequence[Txn], model: str, verdict: Verdict, first: int | None) -> list[Reason]:
+    """Say so if a valid history of sessions was explained only by reordering one. The tools that write such files forbid that."""
+    stricter = f"strong-session-{model}"
+    if stricter not in MODELS or stricter in implied(verdict.holds):
+        return []
+    holds = None
+    if len(txns) <= MAX_TXNS_FOR_OTHER_MODELS:
+        holds = decide_model(txns, stricter, by_sessions=True, first=first, budget=OTHER_MODEL_BUDGET).valid
+    if holds:
+        return []
+    finding = "session order is violated" if holds is False else "the order that was found does not keep session order"
+    return [Reason("not-checked", f"{finding}, which {model} allows", hint=f"to require it, use --consistency {stricter}")]
 
 
 @contextmanager

@@ -207,7 +207,7 @@ class Sessions(_SessionChecker):
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, whose models include PRAM and causal. If --consistency names a model, only that one decides validity."""
-        wanted = model_named(context.expected, transactions=False) if context.expected else ""
+        wanted = model_named(context.expected) if context.expected else ""
         implied = load_model_table().implies.get(wanted, frozenset())
         self.guarantees = tuple(name for name in GUARANTEES if not wanted or name in implied)
         verdict = super().check(history, context)

@@ -10,8 +10,9 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any, Protocol, TypeVar
 
-from splitbrain.checkers.models import implied, prohibited, ruled_out, strongest, weakest
+from splitbrain.checkers.models import ruled_out, strongest, weakest
 from splitbrain.checkers.transactions.cycles import CYCLE_TYPES, Cycle
+from splitbrain.checkers.transactions.session_models import SUFFICIENT_LEVELS, is_established, list_prohibited_types, list_violated_with
 from splitbrain.checkers.transactions.txns import Txn
 from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, Anomaly, Reason, Verdict
 
@@ -49,7 +50,11 @@ def build_verdict(
     weakest ones, which are listed in `not`.
     """
     anomalies = list(anomalies)
-    prohibited_types = prohibited(expected)
+    prohibited_types = list_prohibited_types(expected)
+    if expected in SUFFICIENT_LEVELS:  # the table does not say what rules out a session model
+        for anomaly in anomalies:
+            if anomaly.type in prohibited_types:
+                anomaly.rules_out = list(dict.fromkeys([*anomaly.rules_out, *list_violated_with(expected)]))
     # A type violates the promised model if the table says so, or if one of its anomalies names that model itself.
     violating_types = {type_ for type_ in counts if type_ in prohibited_types} | {
         anomaly.type for anomaly in anomalies if expected in anomaly.rules_out
@@ -60,7 +65,7 @@ def build_verdict(
     tolerated_types = sorted(frozenset(counts) - violating_types, key=sort_key.__getitem__)
     holding_models = decided - violated_models
     # The absence of anomalies is not enough: a decided model that holds must imply the promised one.
-    valid: Any = False if violating_types else True if expected in implied(holding_models) else "unknown"
+    valid: Any = False if violating_types else True if is_established(expected, holding_models) else "unknown"
     reasons = []
     if valid == "unknown":
         reason = undecided or f"the anomalies do not violate {expected}, but these rules cannot show that it holds either"

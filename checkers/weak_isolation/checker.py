@@ -16,6 +16,7 @@ from typing import Any, ClassVar
 from splitbrain.checkers import signatures
 from splitbrain.checkers.models import implied, load_model_table, model_named, ruled_out
 from splitbrain.checkers.transactions.initial_value import InitialValueOption
+from splitbrain.checkers.transactions.session_models import CAUSAL, MICRO_OP_MODELS
 from splitbrain.checkers.transactions.txns import Txn, format_value, read_register_txns
 from splitbrain.checkers.weak_isolation.explanation import (
     LEVEL_NAMES,
@@ -33,6 +34,7 @@ from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, Anomaly, Reason, 
 from splitbrain.harness.history.arrays.session_columns import get_session_columns
 from splitbrain.harness.history.history import History
 
+CERONE = "causal-cerone"
 SEVERITY = (*FINDING_TYPES, *(type_ + suffix for type_ in CYCLE_TYPE_BY_LEVEL.values() for suffix in ("", "-process")))
 
 
@@ -50,7 +52,7 @@ class WeakIsolation(InitialValueOption):
     @staticmethod
     def decides(expected: str) -> bool:
         """Return whether the promised model is one of the three levels, or weaker."""
-        return is_decidable(model_named(expected))
+        return is_decidable(model_named(expected)) or model_named(expected) in MICRO_OP_MODELS
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with the facts "txns", "ok", "fail", "info" and "sessions".
@@ -59,6 +61,10 @@ class WeakIsolation(InitialValueOption):
         """
         expected = self.consistency or model_named(context.expected or "causal")
         has_first_txn = bool(history.header.get("first_txn"))
+        if expected in MICRO_OP_MODELS:
+            from splitbrain.checkers.rw_register.micro_ops import check_micro_ops
+
+            return self.add_initial_note(check_micro_ops(self.replace_initial(read_register_txns(history)), expected, has_first_txn))
         result = _check_large(history, has_first_txn, _required_level(expected), self.initial)
         result = result or check_levels(self.replace_initial(read_register_txns(history)), sessions=True, first=has_first_txn)
         return self.add_initial_note(build_level_verdict(result, expected, history.by_sessions))
@@ -87,11 +93,16 @@ def build_level_verdict(result: LevelResult, expected: str, by_sessions: bool) -
         reason = "no transaction that read anything succeeded, so nothing was observed"
         return Verdict.unknown("nothing-observed", reason, facts=result.figures)
     counts = result.counts + Counter({cycles.type: cycles.found for cycles in result.cycles})
-    # In a history of sessions the levels include session order; in others these names mean models without sessions.
+    # `causal` always includes session order, and `causal-cerone` never. The two weaker levels do in a history of sessions.
+    by_sessions = by_sessions and expected != CERONE
     violated_names = violated_level_names(result.violated_level) if by_sessions and result.violated_level is not None else []
     violated = {model_named(name) for name in violated_names} | ruled_out(counts)
+    if result.violated_level is not None:
+        violated.add(CAUSAL)
     checked = [name for level, name in reversed(LEVEL_NAMES.items()) if level <= result.upto]
     holding = [name for name in checked if model_named(name) not in violated][:1]
+    if not by_sessions and result.upto == Level.CAUSAL and CAUSAL in violated and CERONE not in violated:
+        holding = [CERONE]
     valid: Valid = True
     allowed = ", ".join(sorted(counts, key=SEVERITY.index))
     reasons = [Reason(ALLOWED_ANOMALIES, f"{expected} allows what was found", allowed)] if counts else []
@@ -108,7 +119,7 @@ def build_level_verdict(result: LevelResult, expected: str, by_sessions: bool) -
         reasons=reasons,
         anomalies=_explain_anomalies(result, by_sessions),
         counts={type_: counts[type_] for type_ in SEVERITY if counts[type_]},
-        not_models=weakest_ruled_out(violated, by_sessions),
+        not_models=weakest_ruled_out(violated if by_sessions or expected == CAUSAL else violated - {CAUSAL}, by_sessions),
         holds=holding,
         facts=result.figures,
     )
@@ -116,7 +127,7 @@ def build_level_verdict(result: LevelResult, expected: str, by_sessions: bool) -
 
 def is_decidable(expected: str) -> bool:
     """Return whether a model is one of the three levels, or weaker."""
-    return expected in load_model_table().implies["causal-cerone"]
+    return expected == CAUSAL or expected in load_model_table().implies[CERONE]
 
 
 def _explain_anomalies(result: LevelResult, by_sessions: bool) -> list[Anomaly]:

@@ -190,10 +190,13 @@ def _build_level_anomaly(type_: str, level: Level, text: str, txn_names: _TxnNam
     result = build_anomaly(type_, f"{quotes}. {text}", txns, _mop_to_json, witness, witness.get("key"))
     if by_sessions:
         result.rules_out = [*violated_level_names(level), *(model for model in result.rules_out if model not in LEVEL_NAMES.values())]
+    else:
+        result.rules_out.append("causal")
     return result
 
 
 def weakest_ruled_out(models: set[str], by_sessions: bool) -> list[str]:
-    """Return the weakest of these models. For a history of sessions, causal-cerone is called causal."""
+    """Return the weakest of these models. Causal is stronger than causal-cerone, and stands for it in a history of sessions."""
     weakest_models = weakest({"causal-cerone" if model == "causal" else model for model in models})
-    return ["causal" if model == "causal-cerone" and by_sessions else model for model in weakest_models]
+    name = "causal" if by_sessions or "causal-cerone" not in models else "causal-cerone"
+    return [name if model == "causal-cerone" else model for model in weakest_models]

@@ -37,6 +37,7 @@ from splitbrain.harness.check.run_failures import discard_if_tracer_lost, mark_c
 from splitbrain.harness.check.signature import get_signature
 from splitbrain.harness.check.statements import annotate_statements
 from splitbrain.harness.check.stray_load import discard_if_load_strayed
+from splitbrain.harness.check.tie_note import note_tie
 from splitbrain.harness.check.user_checkers import add_user_reports, add_user_rules
 from splitbrain.harness.check.verify import check_conforming, find_misfit
 from splitbrain.harness.core.errors import SplitbrainError, UsageError, summarize_error
@@ -180,6 +181,9 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     elif results.valid is True:
         with _note_if_fails("the search for overlapping operations", results.incomplete):
             results.notes += note_missing_overlap(history)
+    elif results.valid is False:
+        with _note_if_fails("the search for equal times", results.incomplete):
+            results.warnings += note_tie(history, results)
     if (context.max_outage or context.max_latency) and not context.is_run:
         _describe_outages(case, results)
     if results.valid is False:  # its summary shows no notes

@@ -20,6 +20,9 @@ CONNECTION_OPTIONS = frozenset({"user", "password", "tls", "cert", "key", "ca", 
 # The options of these targets name the user's program or shape the test. Only the listed ones configure the tested system.
 SETTINGS_BY_TARGET = {"embedded": ("settings",), "maelstrom": (), "program": ()}
 
+# An isolation level that holds, such as serializable, need not be weaker than these.
+SESSION_MODELS = ("causal", "PRAM", "read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads")
+
 
 def advise_on_violation(results: Results, example: Anomaly | None) -> str:
     """Return the next step after an invalid verdict, or "" if only the user's own checker knows it."""
@@ -45,7 +48,8 @@ def advise_on_violation(results: Results, example: Anomaly | None) -> str:
         option = f"--consistency {shlex.quote(results.holds[0])}"
         if get_maelstrom_workload(results):  # `maelstrom test` lacks this option
             option = f"`splitbrain check RUN {option}`"
-        action += f"; if it only promises a weaker model, check against that, such as {option}"
+        promise = "another model" if results.expected in SESSION_MODELS else "a weaker model"
+        action += f"; if it only promises {promise}, check against that, such as {option}"
     return action
 
 

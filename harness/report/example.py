@@ -68,6 +68,8 @@ def describe_brief_example(anomaly: Anomaly, results: Results) -> list[str]:
         return describe_example(anomaly, results)
     if txns := witness.get("txns"):
         is_long_cycle = len(txns) > MAX_BRIEF_TRANSACTIONS and _is_explained_cycle(anomaly)
+        if is_long_cycle and len(witness["edges"]) <= MAX_BRIEF_TRANSACTIONS:  # the other transactions appear only in its reasons
+            return describe_example(anomaly, results)
         return _describe_long_cycle(txns, witness["edges"]) if is_long_cycle else describe_example(anomaly, results)
     operations = _read_cited(anomaly, results)
     if sentence := _describe_lost_element(anomaly, operations):
@@ -105,7 +107,8 @@ def _is_explained_cycle(anomaly: Anomaly) -> bool:
 
 def _describe_long_cycle(txns: Sequence[Mapping[str, Any]], edges: Sequence[Mapping[str, Any]]) -> list[str]:
     """Describe a cycle by its transactions' requests and the kinds of its dependencies, without the values."""
-    names = {txn["name"]: f"#{txn['ops'][0]}" if txn["ops"] else txn["name"] for txn in txns}
+    names = {edge[end]: edge[end] for edge in edges for end in ("from", "to")}  # the initial state is no transaction
+    names |= {txn["name"]: f"#{txn['ops'][0]}" for txn in txns if txn["ops"]}
     first = names[edges[0]["from"]]
     steps = [f"{names[edge['to']]} ({DEPENDENCY_NAMES.get(edge['kind'], edge['kind'])})" for edge in edges]
     if len(steps) > MAX_TRANSACTIONS:

@@ -19,7 +19,7 @@ def test_table_has_37_models_and_resolves_aliases():
     assert len(load_model_table().implies) == 37
     assert model_named("PL-3") == model_named("serializable") == "serializable"
     assert model_named("PL-SS") == model_named("strong-serializable") == model_named("Strict-Serializable") == "strict-serializable"
-    assert model_named("causal") == "causal-cerone" and model_named("causal", transactions=False) == "causal"
+    assert model_named("causal") == model_named("causal", transactions=False) == "causal"
     with pytest.raises(UsageError, match="'acid'"):
         model_named("acid")
 

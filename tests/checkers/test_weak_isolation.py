@@ -115,8 +115,8 @@ def test_levels_exclude_session_order_in_real_time_histories():
     broken = sessions((0, [["w", "x", 1]]), (0, [["r", "x", None]]))
     assert check(broken, "read-atomic").valid is False
     timed = History(broken.ops)
-    verdict = check(timed, "causal")
-    assert verdict.valid is True and verdict.holds == ["causal"] and verdict.counts == {"fractured-read-process": 1}
+    verdict = check(timed, "causal-cerone")
+    assert verdict.valid is True and verdict.holds == ["causal-cerone"] and verdict.counts == {"fractured-read-process": 1}
     assert verdict.reason == "causal-cerone allows what was found: fractured-read-process"
     assert verdict.not_models == ["strong-session-snapshot-isolation"]
 

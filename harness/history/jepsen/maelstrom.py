@@ -47,6 +47,8 @@ def add_consistency_header(history: History, path: Path) -> None:
         workload = folder.resolve().parent.name  # store/WORKLOAD/TIME
     else:
         return
+    if consistency == "causal":  # Elle judged this run, without process order
+        consistency = "causal-cerone"
     if workload in EVENTUAL_WORKLOADS:
         consistency = EVENTUAL
     if consistency:

@@ -168,3 +168,12 @@ def test_every_fault_is_injected_and_healed(tmp_path):
     assert {name: coverage["faults"][name]["why"] for name in names if not coverage["faults"][name]["in_place"]} == {}
     assert all(coverage["faults"][name]["exercised"] for name in ("power", "disk_eio", "disk_full", "disk_slow"))
     assert all("noauto_da_alloc" in state["says"] for state in coverage["crash_states"])
+
+
+def test_a_late_power_cut_loses_only_recent_writes(tmp_path):
+    command = "redis-server --dir /data --save '' --appendonly yes --appendfsync no --protected-mode no"
+    write_compose(tmp_path, {"db": {"image": copies.prepare_image(), "command": command, "volumes": ["/data"]}})
+    (tmp_path / "late.toml").write_text('[[line]]\nat = "50s"\nfault = "power"\ntarget = "all"\nfor = "1s"\n')
+    results = run(tmp_path, *QUICK, "--schedule", "late.toml", "--time-limit", "55", "--max-loss", "40s")
+    assert results["valid"] is True
+    assert results["at_end"][0]["on_no_node"] > 0
