@@ -160,6 +160,7 @@ class LoadDriver:
         # Build the schedule driver for the fault mechanisms that this cluster really has.
         mechanisms = await self.plane.mechanisms()
         elections, aliases = self.setup.has_elections(len(list_data_nodes(self.cluster))), list_node_aliases(self.cluster.nodes)
+        controllers = list_controllers(self.target, self.cluster)
         member_count = len(make_target_site(self.cluster).nodes)
         # --service selected nothing but what it names. An application is still spared, since a restart would hide its broken pool.
         services = find_other_services(self.cluster) if self.plan.service and self.application is None else {}
@@ -170,7 +171,8 @@ class LoadDriver:
             members=member_count,
             elections=elections,
             services=services,
-            has_controllers=bool(list_controllers(self.target, self.cluster)),
+            has_controllers=bool(controllers),
+            data_nodes=member_count - len(controllers),
         )
         announce_decisions(driver, self.events)
         if driver.cuts_clients or self.plan.urls:

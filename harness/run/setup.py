@@ -154,7 +154,7 @@ class Setup(NamedTuple):
             lines, nemesis = self.target.draw_faults(plan, nodes)  # the target samples some faults itself, and leaves the rest
             request = request._replace(lines=lines, nemesis=nemesis)
         if (topology := plan.admission.topology) is not None:
-            known = {"members": topology.members, "has_controllers": topology.has_controllers, **known}
+            known = {"members": topology.members, "data_nodes": topology.data_nodes, "has_controllers": topology.has_controllers, **known}
         known.setdefault("elections", self.has_elections(topology.data_nodes if topology is not None else len(nodes)))
         if plan.has_only_default_faults and not plan.admission.fails_over:
             known["elections"] = False  # each episode would wait in vain for a new primary

@@ -16,6 +16,7 @@ from splitbrain.nemeses.schedule.opening import ELECTIONS
 
 BLACKOUT_FAULTS = ("power", "kill")  # in order of preference
 BLACKOUT_EPISODE = "uneven-blackout"
+BLACKOUT_EPISODES = (BLACKOUT_EPISODE, "sudden-blackout")  # a system gets one of them
 AT_S = DOWN_S = 1.0
 RESTART_S = 5.0
 CRASH_SPACING = 2  # of the interval; with both kills and power cuts at the usual one, containers would hardly ever serve
@@ -50,7 +51,9 @@ def postpone_lines(lines: Sequence[Line], delay_s: float) -> list[Line]:
 
 def advance_blackout(episodes: Sequence[Episode], failover_s: float, time_limit_s: float) -> list[Episode]:
     """Return the default episodes with their blackout second, after the one that measures the failover time, or first if time is short."""
-    blackouts = [episode._replace(group="") for episode in episodes if episode.name == BLACKOUT_EPISODE]
-    others = [episode for episode in episodes if episode.name != BLACKOUT_EPISODE]
+    if episodes[0].name in BLACKOUT_EPISODES:
+        return list(episodes)
+    blackouts = [episode._replace(group="") for episode in episodes if episode.name in BLACKOUT_EPISODES]
+    others = [episode for episode in episodes if episode.name not in BLACKOUT_EPISODES]
     position = 1 if time_limit_s >= FIRST_EPISODE_T * failover_s else 0
     return [*others[:position], *blackouts, *others[position:]]

@@ -30,7 +30,7 @@ from splitbrain.nemeses.schedule.line import Line, ScheduleContext
 from splitbrain.nemeses.schedule.schedule_file import load_schedule, read_lines, schedule_path
 
 EPISODE_KEYS = ("schedule", "group", "requires", "due")
-FEATURES = ("peers", "single-node", "membership", "maintenance", "controllers", "snapshots", "long-run")
+FEATURES = ("peers", "single-node", "pair", "several-followers", "membership", "maintenance", "controllers", "snapshots", "long-run")
 MIN_REPLACEABLE_MEMBERS = 3
 EPISODE_HINT = 'write one [[episode]] for each, with schedule = "isolate-primary"'
 
@@ -56,6 +56,11 @@ def list_features(cluster: ScheduleCluster, limit_s: float = 0.0) -> set[str]:
     features = {"peers" if members > 1 else "single-node", *cluster.hooks}
     if members < MIN_REPLACEABLE_MEMBERS:
         features.discard("membership")
+    data_nodes = cluster.data_nodes or members
+    if data_nodes > 2:
+        features.add("several-followers")
+    elif members > 1:
+        features.add("pair")
     if cluster.has_controllers:
         features.add("controllers")
     if cluster.transfers_snapshots:

@@ -15,7 +15,8 @@ It has these forms:
     one of A                            that many of A, as in "one of others of NAME"
     primary of A                        the current primary among A, as in "primary of others of NAME"
 
-An episode means followers by "others", so there it selects controllers only if no other node is left.
+An episode means followers by "others", so there it selects controllers only if no other node is left. So that it also suits two
+nodes, "halves of" one node is that node there, and "primary-or-one of others of" a skipped line chooses among all nodes.
 
 Nodes may also be given by the user's own names (`aliases.py`), which `canonicalize_selector` replaces first.
 """
@@ -172,6 +173,8 @@ async def resolve_selector(spec: Any, view: View, is_episode: bool = False) -> l
     for name in sorted(names, key=_is_random):  # sizes last, so that "primary and one" gives two nodes
         if name == "primary" and prefixes[-1:] == [["others"]]:  # the others are replicas, also if each shard has a primary
             chosen.update(await find_primaries(view))
+        elif is_episode and prefixes == [["primary-or-one"], ["others"]] and not _is_known(name, view.nodes, view.struck):
+            continue  # a line that was skipped
         else:
             chosen.update(await _resolve_name(name, view, chosen))
     selected = [node for node in view.nodes if node in chosen]
@@ -184,6 +187,8 @@ async def resolve_selector(spec: Any, view: View, is_episode: bool = False) -> l
             selected = others or _raise_no_nodes(f"{spec}: there are no other nodes")
         elif prefix in PRIMARIES:
             selected = await _select_primaries(prefix, view, selected)
+        elif is_episode and prefix == "halves" and len(selected) == 1:
+            continue
         else:
             selected = _sample_nodes(view, prefix, selected) or _raise_no_nodes(
                 f"{spec}: {prefix} of {len(selected)} nodes selects no node"

@@ -152,6 +152,7 @@ async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
         unsuitable=dict.fromkeys(("kill", "power"), "a group whose members have all stopped may need an operator") if is_group else {},
         way_out="" if primaries or is_group else _explain_followers(nodes, states),
         manager=manager,
+        fails_over=is_group or bool(manager),
     )
     if not is_by_url(options):
         accesses = [Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)) for node in nodes]

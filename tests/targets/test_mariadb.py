@@ -4,6 +4,7 @@ import asyncio
 import importlib
 import threading
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pymysql
 import pytest
@@ -259,3 +260,14 @@ def test_missing_library_error_names_install_command(monkeypatch):
     with pytest.raises(UsageError) as refused:
         Mariadb({})
     assert refused.value.way_out.endswith(install_hint("pymysql"))
+
+
+@pytest.mark.parametrize("member", [{}, {"wsrep_cluster_state_uuid": "a", "wsrep_cluster_size": "2"}], ids=["replica", "galera"])
+async def test_plain_replication_does_not_fail_over(monkeypatch, member):
+    states = [make_state(member=member), make_state(member=member, read_only=not member)]
+    monkeypatch.setattr(preflight, "_inspect_server", AsyncMock(side_effect=states))
+    monkeypatch.setattr(preflight, "_describe_existing_data", AsyncMock(return_value=""))
+    monkeypatch.setattr(preflight, "_find_reach", AsyncMock(return_value=0))
+    monkeypatch.setattr(preflight, "layout", AsyncMock())
+    survey = await preflight.inspect_mariadb(SimpleNamespace(nodes=[Node("n1", 0), Node("n2", 1)]), {})
+    assert survey.fails_over == bool(member)

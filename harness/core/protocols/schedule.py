@@ -61,6 +61,7 @@ class ScheduleCluster(NamedTuple):
     has_controllers  some of the target's nodes hold no data
     hooks       those of "membership" and "maintenance" that the target declares
     transfers_snapshots  it is disposable, its logs show snapshots, and a node that lags catches up from one
+    data_nodes  how many of the members hold data; 0 means all
     """
 
     nodes: Sequence[str] = ()
@@ -75,6 +76,7 @@ class ScheduleCluster(NamedTuple):
     hooks: frozenset[str] = frozenset()
     has_controllers: bool = False
     transfers_snapshots: bool = False
+    data_nodes: int = 0
 
 
 class EpisodeStage(NamedTuple):

@@ -91,7 +91,8 @@ def note_outside_manager(survey: Survey, system: DetectedSystem, containers: Map
         warning = f"{finding}, but its settings are not read; if it does, add --schedule abandoned-primary -o T=SECONDS to test that"
         loss = f"{finding}, and writes that were not replicated are then lost"
         harms: dict[str, str] = dict.fromkeys(FAILOVER_CAUSES, loss) if survey.holds else {}
-        return survey._replace(warnings=(*survey.warnings, warning), endangered_by={**harms, **survey.endangered_by})
+        fails_over = survey.fails_over or manager in MYSQL_MANAGERS.values()  # Pgpool-II needs a script of the user for it
+        return survey._replace(warnings=(*survey.warnings, warning), fails_over=fails_over, endangered_by={**harms, **survey.endangered_by})
     return survey
 
 

@@ -86,8 +86,10 @@ async def test_servers_are_separate_systems_only_if_each_is_complete(calls, alon
 @pytest.mark.parametrize("calls", [(), ("a",)])
 def test_data_is_protected_from_a_manager_in_another_container(calls):
     containers = index(make_container("a", "mariadbd"), make_container("m", "/usr/bin/maxscale -d", calls=calls))
-    survey = note_outside_manager(Survey(roles={"a": "replica"}, holds="1 table"), detect_systems(containers)[0], containers)
-    assert bool(survey.endangered_by) == bool(survey.warnings) == bool(calls)
+    survey = note_outside_manager(
+        Survey(roles={"a": "replica"}, holds="1 table", fails_over=False), detect_systems(containers)[0], containers
+    )
+    assert bool(survey.endangered_by) == bool(survey.warnings) == survey.fails_over == bool(calls)
 
 
 def describe(*groups, unknown=(), **fields):
