@@ -8,9 +8,11 @@ from collections.abc import Collection, Mapping
 from splitbrain.harness.clusters.detection import DetectedSystem, can_detect, detect_instances, detect_systems
 from splitbrain.harness.clusters.services import APPLICATION_KINDS, WEB_PROXIES, get_service_name, map_services
 from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.protocols.entry_point import ApplicationLayout
 from splitbrain.harness.core.protocols.target import Target
 
 COORDINATORS = ("etcd", "zookeeper")
+PURE_CACHES = ("memcached", "varnishd")
 CACHES_AND_BROKERS = ("redis", "rabbitmq", "kafka", "nats", "opensearch", "s3", *COORDINATORS)  # beside a database, rarely the main store
 
 
@@ -29,8 +31,11 @@ class ApplicationMap:
 
     @property
     def name(self) -> str:
-        """What the verdict calls the application."""
-        return "/".join(dict.fromkeys(self._services[node].name for node in self.members))
+        """What the verdict calls the application. Behind a web proxy, that is the service to which it leads, if there is just one."""
+        names = dict.fromkeys(self._services[node].name for node in self._list_servers())
+        if len(names) != 1:
+            names = dict.fromkeys(self._services[node].name for node in self.members)
+        return "/".join(names)
 
     @property
     def member_containers(self) -> list[Container]:
@@ -73,6 +78,24 @@ class ApplicationMap:
         others = [node for node in self._containers if node not in database_nodes]
         reached = self._list_reached()
         return [node for node in others if node in self.members or (node in reached and node not in needed)]
+
+    def describe_layout(self, database_nodes: Collection[str]) -> ApplicationLayout:
+        """Return which nodes besides the database may answer the application's reads."""
+        servers = self._list_servers()
+        others = [node for node in self._list_reached() if node not in servers and node not in database_nodes]
+        caches = [node for node in others if self._services[node].runs in PURE_CACHES]
+        stores = [node for node in others if node not in caches and self._services[node].kind not in ("proxy", "tool")]
+        return ApplicationLayout(tuple(servers), tuple(caches), tuple(stores))
+
+    def _list_servers(self) -> list[str]:
+        """Return the members, with each proxy replaced by the application's servers behind it."""
+        reached = list(self.members)
+        for node in reached:  # breadth first: the list grows
+            if self._services[node].kind == "proxy":
+                reached += [callee for callee in self._list_callees(node) if callee not in reached]
+        if all(self._services[node].kind != "proxy" for node in self.members):
+            return reached
+        return [node for node in reached if self._services[node].kind in ("http", "server")]
 
     def _list_reached(self) -> list[str]:
         """Return the members, and all that their requests may reach. The way ends at a database."""

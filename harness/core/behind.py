@@ -13,7 +13,7 @@ DATABASE_OPTION, OPTION_PREFIX = "database", "database."
 AUTO, NONE = "auto", "none"
 SHARED_OPTIONS = ("T", "ready_timeout")
 
-BEHIND_EVENT = "behind"  # {"application": its name, "database": the system's name, "nodes": the application's}
+BEHIND_EVENT = "behind"  # {"application": its name, "database": the system's name, "nodes": the application's, "proxies": programs}
 PROBED_EVENT = "database-probed"  # {"probes": [[start, end, whether the write succeeded], ...]}
 PROBE_CONNECTIONS = 8  # the most that the probe opens, while its writes hang
 

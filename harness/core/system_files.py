@@ -35,6 +35,10 @@ class FileTarget(Target):
     async def prepare_final_reads(self, accesses: Sequence[Access]) -> None:
         """Fetch what the final reads on these nodes need, if that takes longer than one operation may."""
 
+    def explain_incomplete_reads(self) -> str:
+        """Return why a key that the final reads have called missing may exist after all, or ""."""
+        return ""
+
     async def find_unlisted(self, accesses: Sequence[Access], limit_s: float) -> Sequence[str]:
         """Return the keys that the final reads have found, but that the system's own list still lacks after `limit_s`."""
         return ()

@@ -68,11 +68,11 @@ class ApplicationRecovery:
         self.limit_s = max(limit_s, 2 * self._quiet_ns / SECOND)
         self._max_outage_s = math.inf if max_outage_s is None else max(max_outage_s, MIN_WAIT_S)
         self._nodes: dict[str, _NodeLoad] = defaultdict(_NodeLoad)
-        self._faulted_at = 0
+        self.faulted_at = 0
 
     def note_fault(self) -> None:
         """Note that a fault was just injected or lifted."""
-        self._faulted_at = self._now()
+        self.faulted_at = self._now()
 
     def observe(self, op: Op) -> None:
         """Note a recorded operation."""
@@ -92,17 +92,17 @@ class ApplicationRecovery:
             load.failed_at = op.time
         elif not is_read:
             load.wrote_at = op.time
-        if not self._faulted_at:
+        if not self.faulted_at:
             load.was_writing = bool(load.wrote_at)
             load.early_requests += 1
             load.early_failures += not is_served
 
     def list_failing(self) -> list[str]:
         """Return the nodes that do not yet serve as they did before the faults."""
-        return [node for node, load in self._nodes.items() if self._faulted_at and not self._has_recovered(load)]
+        return [node for node, load in self._nodes.items() if self.faulted_at and not self._has_recovered(load)]
 
     def _has_recovered(self, load: _NodeLoad) -> bool:
-        if load.was_writing and load.wrote_at < self._faulted_at + SECOND:  # a single early write may have had the only good connection
+        if load.was_writing and load.wrote_at < self.faulted_at + SECOND:  # a single early write may have had the only good connection
             return False
         usual_failures = RECENT_REQUESTS * load.early_failures / max(1, load.early_requests)
         if usual_failures and load.recent_failures < usual_failures + MIN_FAILURES:  # it had such errors without any fault
@@ -112,7 +112,7 @@ class ApplicationRecovery:
     def _measure_wait_s(self) -> float:
         """Return for how long the application has had a working database."""
         serving_since = self._get_serving_since()
-        return 0.0 if serving_since is None else (self._now() - max(serving_since, self._faulted_at)) / SECOND
+        return 0.0 if serving_since is None else (self._now() - max(serving_since, self.faulted_at)) / SECOND
 
     def _choose_limit_s(self) -> float:
         outage_s = (self._now() - max(load.wrote_at for load in self._nodes.values())) / SECOND
@@ -146,7 +146,7 @@ class ApplicationRecovery:
         return fields
 
     def _fails_rarely(self, load: _NodeLoad) -> bool:
-        return load.recent_failures > 0 and load.wrote_at > self._faulted_at
+        return load.recent_failures > 0 and load.wrote_at > self.faulted_at
 
     def _is_failing_now(self, load: _NodeLoad) -> bool:
         return self._now() - load.failed_at < SECOND and load.recent_failures >= MIN_FAILURES

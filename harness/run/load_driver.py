@@ -63,6 +63,7 @@ from splitbrain.harness.run.final_phase import FinalPhase
 from splitbrain.harness.run.first_write_sync import FirstWriteSync, HeldLoad
 from splitbrain.harness.run.heal_worker import AWAIT_RECOVERY, HEAL_ALL, HealWorker, Recover, is_recovery
 from splitbrain.harness.run.health_watcher import HealthWatcher
+from splitbrain.harness.run.hidden_losses import HiddenLosses, Reader
 from splitbrain.harness.run.impatient_clients import ImpatientClients
 from splitbrain.harness.run.intentions import record_intentions
 from splitbrain.harness.run.interpreter import SECOND, Interpreter
@@ -146,6 +147,7 @@ class LoadDriver:
         self.is_sampling = False
         self.first_write = FirstWriteSync(workload.read_only)
         self.read_back = ReadBack()
+        self.hidden_losses = HiddenLosses(self.plan, self.loaded, application, events, view.say)
         self.stray_load = StrayLoadWatch(self.cluster, workload.read_only, self._stop_stray_load)
         self.early_end = EarlyEnd(folder, events, view)
         self.follower = NodeFollower(running, events, self._follow_nodes)
@@ -554,6 +556,8 @@ class LoadDriver:
         if self.plan.final_wait and self._may_still_fail_over():
             outage_s = max(self.plan.final_wait, get_recovery_allowance_s(self.setup.failover_s))
         await self.final.read(interpreter, outage_s)
+        read_again = partial(self.final.read_again, interpreter)
+        await self.hidden_losses.search(Reader(self.workload.context.nodes, self._make_sampling_workers, read_again))
         if not self.stop.is_set():
             await self.rejoins.probe_last_time()
 
@@ -584,7 +588,9 @@ class LoadDriver:
         self.leader_routes.observe(op)
         self.client_recovery.observe(op)
         if self.application is not None:
-            self.application.recovery.observe(op)
+            self.application.observe(op)
+            if can_sample(self.workload):
+                self.hidden_losses.observe(op, is_final=self.current_phase == "final")
         if self.failures is not None:
             self.failures.observe(op)
         self.read_back.observe(op)

@@ -106,6 +106,10 @@ class DescribedSystem(FileTarget):
         """Read the list on each of these nodes."""
         await self._items.prepare_final_reads(_extend_timeouts(accesses))
 
+    def explain_incomplete_reads(self) -> str:
+        """Return the doubt about a list that alone answers the reads. While it was filling up, it needed no proof."""
+        return self._items.explain_partial_list() if self.file.reads_whole_list else ""
+
     async def find_unlisted(self, accesses: Sequence[Access], limit_s: float) -> Sequence[str]:
         """Return the keys that `read` has found, but a complete `list` lacks."""
         return await self._items.find_unlisted(_extend_timeouts(accesses), limit_s)

@@ -21,4 +21,5 @@ def locate_application(engine: Engine, application: Target, cluster: Cluster) ->
         missing = "its database" if project.members else "the application"
         raise SetupError(f"{application.name}: {missing} is no longer running", "nothing was written", "start it, and try again")
     clients = {node: find_entry_program(containers[node]) for node in project.list_clients(database_nodes)}
-    return EntryPoint(project.name, application.ports.get("client", 0), tuple(project.members), clients, len(database_nodes))
+    port, layout = application.ports.get("client", 0), project.describe_layout(database_nodes)
+    return EntryPoint(project.name, port, tuple(project.members), clients, len(database_nodes), layout=layout)

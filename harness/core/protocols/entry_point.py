@@ -13,6 +13,19 @@ FLOATING_NODE = "vip"  # the node of operations that are sent to a floating addr
 SESSION_PROXIES = frozenset({"pgpool", "haproxy", "nginx", "envoy", "traefik"})
 
 
+class ApplicationLayout(NamedTuple):
+    """The nodes that an application's requests reach, apart from proxies and the tested database.
+
+    servers       those that run the application
+    caches        those that are nothing but a cache
+    other_stores  other databases and services, which may or may not be caches
+    """
+
+    servers: tuple[str, ...] = ()
+    caches: tuple[str, ...] = ()
+    other_stores: tuple[str, ...] = ()
+
+
 class EntryPoint(NamedTuple):
     """Where the load enters a project.
 
@@ -21,6 +34,7 @@ class EntryPoint(NamedTuple):
     proxies   node -> program, for those nodes and for the proxies known to be between them and the servers
     servers   the number of servers behind it
     started   when the last of its containers was started, as Unix time
+    layout    if it is an application
     """
 
     name: str
@@ -29,6 +43,7 @@ class EntryPoint(NamedTuple):
     proxies: Mapping[str, str]
     servers: int
     started: float = 0.0
+    layout: ApplicationLayout = ApplicationLayout()
 
     @property
     def is_floating(self) -> bool:
