@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from splitbrain.checkers.exercised import MORE_LOAD_HINT, NEVER, has_fixed_load, nodes_without_final
 from splitbrain.checkers.gaps import Gap
-from splitbrain.harness.check.intervals import FaultInterval
+from splitbrain.harness.check.intervals import SILENCING_KINDS, FaultInterval, get_struck_nodes
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.core.protocols.checker_spec import Require
@@ -37,9 +37,29 @@ def find_missing_ops(
     parts = _split_run(history, context, declared, intervals) if context.requires else []
     for require in context.requires:
         if require.where != "final":
-            yield from (gap for part in parts if (gap := _find_shortage(history, require, has_fixed_load(context), *part)))
+            is_excused = declared is not None and len(parts) > 1 and _surrounds_total_outage(history, context, require, intervals)
+            needed_parts = parts[1:] if is_excused else parts  # the first is the fault phase
+            yield from (gap for part in needed_parts if (gap := _find_shortage(history, require, has_fixed_load(context), *part)))
         elif missing_nodes := nodes_without_final(require.f, require.per_node, history, context):
             yield Gap(Reason("no-final-read", f"no final {require.f} succeeded on {', '.join(missing_nodes)}"), essential=True)
+
+
+def _surrounds_total_outage(history: History, context: CheckContext, require: Require, intervals: Sequence[FaultInterval]) -> bool:
+    """Return whether the only fault took down every node with data, and enough operations succeeded both before and after it.
+
+    Nothing can succeed during such a fault. What it tests is whether the earlier writes survive, and whether the system serves again.
+    """
+    faults = [interval for interval in intervals if not interval.skipped]
+    if len(faults) != 1:
+        return False
+    fault = faults[0]
+    if fault.kind not in SILENCING_KINDS or not fault.in_place or fault.end is None:
+        return False
+    if not context.servers or not get_struck_nodes(fault.value).issuperset(context.servers):
+        return False
+    outline = history.outline
+    times = outline.time[outline.named(require.f) & outline.of_clients(OK)]
+    return bool(min((times < fault.start).sum(), (times > fault.end).sum()) >= require.min_ok)
 
 
 def mask_during(history: History, spans: Sequence[tuple[int, int]]) -> Mask:

@@ -17,7 +17,9 @@ from splitbrain.harness.store.results import Results
 NOT_RECOVERED, TOO_LONG = "not-recovered", "outage-too-long"
 POOL_HINT = "make it replace connections that are broken or lead to a former primary, and give its queries a timeout"
 DATABASE_HINT = "the database accepted no writes either, so look for the cause in its logs"
+PGBOUNCER_HINT = "after a failed connection, PgBouncer waits for server_login_retry, by default 15 s"
 MIN_EXTRA_S = 3.0  # a smaller difference may be that of the measurement
+MIN_REMARKED_S = 5.0
 Events = Sequence[Mapping[str, Any]]
 
 
@@ -39,6 +41,22 @@ def explain_application(history: History, events: Events, results: Results) -> N
     if unrecovered and not _has_final_read(history, events):
         reasons = [_add_unread(reason) for reason in reasons]
     results.set_reasons(*reasons)
+    if remark := _describe_gap(behind, results.availability):
+        results.warnings.append(remark)
+
+
+def _describe_gap(behind: Mapping[str, Any], rows: Sequence[FaultCost]) -> str:
+    """Describe the outage that outlasted the database's the most, or return "" if the application always followed soon."""
+    gaps = []
+    for row in rows:
+        if row.writes is None or row.database is None or not (row.writes.ended and row.database.ended):
+            continue
+        gaps.append((row.writes.down_s - row.database.down_s, row.occasion))
+    gap_s, occasion = max(gaps, default=(0.0, ""))
+    if gap_s < MIN_REMARKED_S or not occasion:
+        return ""
+    hint = PGBOUNCER_HINT if "pgbouncer" in behind.get("proxies", ()) else "check the timeouts and retry pauses of its pool and any proxy"
+    return f"{behind['application']} was down {gap_s:.1f} s longer than the database when {occasion}: {hint}"
 
 
 def _add_unread(reason: Reason) -> Reason:

@@ -65,7 +65,7 @@ class FaultInterval(NamedTuple):
     def text(self) -> str:
         """Format the kind, the affected nodes and the times."""
         until = f"to {self.end / 1e9:.1f} s" if self.end is not None else "to the end"
-        return f"{self.kind} {describe_value(self.value)} from {self.start / 1e9:.1f} s {until}".replace("  ", " ")
+        return f"{to_noun(self.kind)} {describe_value(self.value)} from {self.start / 1e9:.1f} s {until}".replace("  ", " ")
 
 
 def format_fault_phrase(fault: FaultInterval) -> str:
@@ -112,7 +112,22 @@ def describe_fault_clause(fault: FaultInterval, node_count: int, primaries: Coll
 
 def _name_kind(fault: FaultInterval) -> str:
     name = fault.value.get("name") if isinstance(fault.value, dict) else None
-    return f"command {name}" if fault.kind == "command" and name else fault.kind
+    return f"command {name}" if fault.kind == "command" and name else to_noun(fault.kind)
+
+
+def to_noun(kind: str) -> str:
+    """Return a kind of fault as a noun."""
+    return DISPLAY_NAMES[kind] if kind == "power" else kind
+
+
+def _name_new_version(fault: FaultInterval) -> str:
+    """Return the version that the upgraded nodes report if it has changed, or else what was asked for; "" if neither is known."""
+    reports = fault.evidence.get("nodes", {}).values()
+    versions = {str(report["says"]) for report in reports if report.get("says") and report["says"] != report.get("before")}
+    if versions:
+        return f"version {' and '.join(sorted(versions))}"
+    params = fault.value.get("params") or {}
+    return f"version {params['version']}" if params.get("version") else str(params.get("image") or "")
 
 
 def _find_action(fault: FaultInterval, node_count: int) -> tuple[list[str], str]:
@@ -122,6 +137,8 @@ def _find_action(fault: FaultInterval, node_count: int) -> tuple[list[str], str]
     struck = sorted(get_struck_nodes(fault.value))
     if fault.kind == "membership" and fault.evidence.get("added"):
         return struck, "added"
+    if fault.kind == "upgrade" and struck and (version := _name_new_version(fault)):
+        return struck, f"moved to {version}"
     if fault.kind == "command":
         return struck, f"given the {_name_kind(fault)}"
     if fault.kind != "partition":

@@ -20,6 +20,8 @@ from splitbrain.harness.core.util.user_code import call_hook
 
 T = TypeVar("T")
 HOPELESS_AFTER_S, MIN_FAILURES = 5.0, 5
+MIN_TRIAL_S, BEFORE_FAULT_S = 2.0, 0.2  # a shorter healthy phase may be over before the clients have found the primary
+TIMED_OUT = "timeout"
 RECOVERY_PATIENCE_S, PROBE_LIMIT_S = 1.0, 2.0
 CLIENT_ERROR = re.compile(
     r"(no-client: )?(Definite: |Indefinite: |(?=\w+: ))"
@@ -43,21 +45,27 @@ class FailureWatch:
         elif op.type == OK:
             self._has_read |= op.f in self._read_only
             self._has_succeeded |= op.f not in self._read_only
-        elif op.type != INVOKE and not self._has_faults and op.f not in self._read_only and (start := CLIENT_ERROR.match(str(op.error))):
-            self._errors[str(op.error)[start.end() :]] += 1
+        elif op.type != INVOKE and not self._has_faults and op.f not in self._read_only:
+            if start := CLIENT_ERROR.match(str(op.error)):
+                self._errors[str(op.error)[start.end() :]] += 1
+            elif op.error == TIMED_OUT:
+                self._errors[TIMED_OUT] += 1
 
     def find_error(self) -> SetupError | None:
         """Return the error that ends the run, or None if it may still test something."""
         if self._has_succeeded or self._errors.total() < MIN_FAILURES:
             return None
         message = f"no {'write' if self._has_read else 'operation'} succeeded, even before any fault: {self._errors.most_common(1)[0][0]}"
-        if NO_TIMELY_ANSWER in message:
+        if NO_TIMELY_ANSWER in message or TIMED_OUT in message:
             return SetupError(message, way_out=f"if the nodes are only slow, export {SLOWDOWN_VARIABLE}=10 and add --op-timeout 10")
         return SetupError(message, way_out="resolve that error, or choose a --workload that this set-up supports")
 
-    async def stop_if_hopeless(self, stop_load: asyncio.Event) -> None:
-        """End the load if nothing has succeeded after a few seconds."""
-        await asyncio.sleep(scale_limit(HOPELESS_AFTER_S))
+    async def stop_if_hopeless(self, stop_load: asyncio.Event, first_fault_s: float | None = None) -> None:
+        """End the load if nothing has succeeded after a few seconds, or just before the faults would begin."""
+        wait_s = scale_limit(HOPELESS_AFTER_S)
+        if first_fault_s is not None and first_fault_s >= MIN_TRIAL_S:
+            wait_s = min(wait_s, first_fault_s - BEFORE_FAULT_S)
+        await asyncio.sleep(wait_s)
         while not self._has_succeeded and self.find_error() is None:
             await asyncio.sleep(HOPELESS_AFTER_S / 10)
         if self.find_error() is not None:

@@ -77,15 +77,15 @@ class HiddenLosses:
         elif (op.type, op.f) == (OK, "read") and is_final:
             self._final_reads[str(key), op.node] = value
 
-    async def search(self, reader: Reader) -> None:
+    async def search(self, reader: Reader, stop: asyncio.Event) -> None:
         """Read again without caches where that is possible, and record each doubt that remains."""
         application, losses = self._application, list[ProbeLoss]()
         if application is not None:
             losses = await application.find_database_losses()
             troubled_at = max([application.get_last_database_failure(), *(loss.writes[-1].end for loss in losses)])
-            if self._plan.compose_files and troubled_at:
+            if self._plan.compose_files and troubled_at and not stop.is_set():
                 await self._read_after_restart(application, reader, troubled_at)
-        has_conflict = await self._compare_with_list(reader.nodes)
+        has_conflict = await self._compare_with_list(reader.nodes, 0.0 if stop.is_set() else self._plan.final_wait)
         if application is not None and losses and not has_conflict and not self._shows_loss():
             self._compare_with_probe(application.name, losses)
 
@@ -110,14 +110,14 @@ class HiddenLosses:
         await reader.read_again()
         self._is_uncached = not application.layout.other_stores
 
-    async def _compare_with_list(self, nodes: Sequence[str]) -> bool:
+    async def _compare_with_list(self, nodes: Sequence[str], limit_s: float) -> bool:
         """Return whether the list contradicts the reads."""
         target = self._loaded.target
         if not isinstance(target, FileTarget):
             return False
         if reason := target.explain_incomplete_reads():
             self._record(WriteDoubt(INCOMPLETE, reason))
-        unlisted = await target.find_unlisted([self._loaded.access(node) for node in nodes], self._plan.final_wait)
+        unlisted = await target.find_unlisted([self._loaded.access(node) for node in nodes], limit_s)
         if unlisted:
             says = f"`list` lacks {format_count(len(unlisted), 'item')} that `read` still finds, probably in a cache"
             self._record(WriteDoubt(CONFLICT, says, f"{self._choose_hint()}; without `read`, the list decides", list(unlisted)))

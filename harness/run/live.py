@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.check.intervals import describe_value
+from splitbrain.harness.check.intervals import describe_value, to_noun
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT
 from splitbrain.harness.core.sweep import PROGRESS
@@ -125,7 +125,7 @@ class LiveView:
                 self.faults.pop(healed_index, None)  # type: ignore[arg-type]
         elif op.type == OK:
             self.injected[op.f] += 1
-            self.faults[index] = f"{op.f} {describe_value(op.value)}".strip()
+            self.faults[index] = f"{to_noun(op.f)} {describe_value(op.value)}".strip()
             # The fault ended within its own op, as a restart does.
             if isinstance(op.value, dict) and op.value.get("over"):
                 self.faults.pop(index)

@@ -244,7 +244,9 @@ class LoadDriver:
             watchers.append(asyncio.create_task(watch_overload(self.events)))
         watchers.append(asyncio.create_task(self._find_backends(self.plan.healthy / 2)))
         watchers += [asyncio.create_task(self._stop_at_cap())] if self.plan.urls else []
-        watchers += [asyncio.create_task(self.failures.stop_if_hopeless(self.stop_load))] if self.failures is not None else []
+        if self.failures is not None:
+            first_fault_s = self.plan.healthy if driver.lines else None
+            watchers.append(asyncio.create_task(self.failures.stop_if_hopeless(self.stop_load, first_fault_s)))
         if self.application is not None and not isinstance(self.loaded.target, FileTarget) and can_sample(self.workload):
             watchers.append(asyncio.create_task(self.read_back.watch(self._make_sampling_workers, self.plan.healthy, self.stop_load)))
         if self.plan.stop_on_anomaly:
@@ -557,7 +559,7 @@ class LoadDriver:
             outage_s = max(self.plan.final_wait, get_recovery_allowance_s(self.setup.failover_s))
         await self.final.read(interpreter, outage_s)
         read_again = partial(self.final.read_again, interpreter)
-        await self.hidden_losses.search(Reader(self.workload.context.nodes, self._make_sampling_workers, read_again))
+        await self.hidden_losses.search(Reader(self.workload.context.nodes, self._make_sampling_workers, read_again), self.stop)
         if not self.stop.is_set():
             await self.rejoins.probe_last_time()
 

@@ -145,3 +145,13 @@ def test_gate_protects_the_application_if_a_schedule_names_it(choose, tmp_path, 
 def test_two_independent_servers_are_not_faulted_as_one_database(choose):
     with pytest.raises(SetupError, match="independent"):
         choose([make_api("cache"), CACHE], count=2)
+
+
+def test_servers_behind_a_web_proxy_are_the_application(tmp_path):
+    replicas = [make_api("haproxy", "cache", "memo", name=name) for name in ("api_1", "api_2")]
+    replicas = [msgspec.structs.replace(each, service="api") for each in replicas]
+    containers = [make_container("web", 8000, "nginx"), *replicas, make_container("memo", 11211, "memcached"), CACHE, *PATRONI]
+    (tmp_path / "api.toml").write_text(f'services = "web"{STEPS}')
+    project = ApplicationMap(make_target(Plan(str(tmp_path / "api.toml"))), {each.name: each for each in containers})
+    assert project.name == "api"
+    assert project.describe_layout(["pg1", "pg2"]) == (("api_1", "api_2"), ("memo",), ("cache",))
