@@ -35,6 +35,8 @@ def make_cost(run: Run, services: Mapping[str, Service], probes: Probes, group: 
         reads=summarize_outages(services["reads"], group),
         database=probes.summarize(group.window),
     )
+    if group.faults and lifted != NEVER:
+        cost.healing_s = to_seconds(max(fault.certain[1] or get_end(fault) for fault in group.faults))
     if group.faults:
         _add_names(cost, run, group)
         _name_later_crash(cost, run, group, lifted)

@@ -16,7 +16,7 @@ from splitbrain.harness.store.results import Results
 
 CRASH, NOT_RECOVERED = "unexpected-exit", "not-recovered"
 NOT_PLAYED = "row-not-played"
-HEALING_S = 0.5  # a node may serve this long before the end of its fault is recorded
+NOT_TESTED = "fault-not-tested"
 
 
 def judge_row(part: Part, results: Results, is_cache: bool, accepted: Mapping[str, Acceptance]) -> AssessedRow:
@@ -62,7 +62,7 @@ def has_lost_first_writes(results: Results) -> bool:
 
 def _add_loss(row: AssessedRow, results: Results) -> None:
     lost = sum(counts.on_no_node for counts in results.at_end)
-    is_decided = bool(results.at_end) and not any(may_hide_loss(counts) or counts.is_disputed for counts in results.at_end)
+    is_decided = bool(results.at_end) and not any(may_hide_loss(counts) for counts in results.at_end)
     if lost or is_decided:
         row.lost = lost
     if not has_lost_first_writes(results):
@@ -76,23 +76,18 @@ def _add_downtime(row: AssessedRow, results: Results) -> None:
     if cost is None:
         return
     row.new_primary = results.names.get(cost.new_primary, cost.new_primary)
-    if NOT_RECOVERED not in results.broken:
-        row.recovered_s = cost.rejoined_s
-    if cost.to_s is not None:
-        row.fault_s = round(cost.to_s - cost.from_s, 3)
-    if cost.writes is not None:
-        row.writes_down_s = cost.writes.down_s
-        row.down_until_healed = _was_down_until_healed(cost)
-
-
-def _was_down_until_healed(cost: FaultCost) -> bool:
     outage = cost.writes
-    if outage is None or not outage.down_s or not outage.ended or cost.to_s is None:
-        return False
-    if outage.from_s >= cost.to_s - HEALING_S:  # the node's return caused it, not its absence
-        return False
-    margin_s = 0.0 if cost.new_primary else HEALING_S
-    return outage.to_s >= cost.to_s - margin_s
+    if outage is not None:
+        row.writes_down_s = outage.down_s
+    if cost.to_s is None or cost.healing_s is None:
+        return
+    # Starting the nodes is a part of the recovery, and some may serve long before the last one has started.
+    row.fault_s = round(cost.healing_s - cost.from_s, 3)
+    if cost.rejoined_s is not None and NOT_RECOVERED not in results.broken:
+        row.recovered_s = round(cost.to_s + cost.rejoined_s - cost.healing_s, 3)
+    if outage is not None and outage.down_s and outage.ended:
+        began_before_heal = outage.from_s + outage.precision_s < cost.healing_s  # otherwise the node's return may have caused it
+        row.down_until_healed = began_before_heal and outage.to_s >= cost.healing_s
 
 
 def _list_findings(part: Part, results: Results) -> Iterator[RowFinding]:
@@ -140,10 +135,14 @@ def _list_hidden_doubts(part: Part, results: Results) -> Iterator[Reason]:
         yield Reason(NOT_PLAYED, part.not_played or "its run is incomplete")
     if results.cut_short:
         yield Reason(CUT_SHORT, "the run was cut short", results.cut_short)
+    has_fault_lost_writes = any(cost.ops and cost.lost for cost in results.availability)
     for name, checker in results.checkers.items():
+        # A power cut that finds no written file counts as idle, but the loss shows its effect.
+        if has_fault_lost_writes and set(checker.get("codes", ())) == {NOT_TESTED}:
+            continue
         if checker.get("valid") == "unknown":
             code = next(iter(checker.get("codes", ())), OTHER_REASON)
             yield Reason(code, checker.get("reason") or f"the checker {name} reached no verdict")
     for counts in results.at_end:
-        if may_hide_loss(counts) or counts.is_disputed:
+        if may_hide_loss(counts):
             yield from counts.doubts

@@ -79,6 +79,7 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
     lost_from_s     when the first lost write was acknowledged
     loss_s          the most seconds of writes that one of its faults lost; the age of the first if later writes survived
     max_loss_s      the accepted `loss_s`; `lost_too_much` if it was exceeded
+    healing_s       when the last fault began to be lifted; nodes may serve again from then on
     part            in an assessment: the part to whose history its times and `ops` refer, unless that is the leading one
     """
 
@@ -115,6 +116,7 @@ class FaultCost(msgspec.Struct, omit_defaults=True):
     max_loss_s: float | None = None
     lost_too_much: bool = False
     part: str = ""
+    healing_s: float | None = None
 
 
 class Burst(msgspec.Struct):

@@ -31,7 +31,6 @@ from splitbrain.harness.report.assessment.folder import finish_folder
 from splitbrain.harness.report.assessment.rows import format_progress
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.run.failures import Layout, design_failure
-from splitbrain.harness.run.overrides.writing import write_override
 from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.request import Request

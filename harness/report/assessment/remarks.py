@@ -216,7 +216,7 @@ def _describe_fixes(results: Results, row: AssessedRow, own: Results) -> Iterato
     override = get_assessed(results).override
     for fix in own.fixes:
         why = override.unapplied.get(fix.action) if override is not None else None
-        yield f"{fix.describe()}. No override has this: {why}" if why else fix.describe()
+        yield f"{fix.describe()}. Not in the override, since {why}" if why else fix.describe()
 
 
 def _quote_command(command: str) -> str:

@@ -11,7 +11,8 @@ from splitbrain.harness.recording.accepted import load_accepted
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.accepted_rows import load_accepted_rows
 from splitbrain.harness.store.assessment import AssessedService, Part
-from testkit.harness.assessments import SimulatedAssessment, simulate_weak_cluster
+from testkit.checkers.histories_availability import to_ns
+from testkit.harness.assessments import HEALED_S, SimulatedAssessment, simulate_failure, simulate_weak_cluster
 
 ISOLATION = 'accept."lost-write: primary-isolation in db"'
 
@@ -172,6 +173,19 @@ def test_undecided_writes_are_neither_no_loss_nor_an_accepted_one(weak, failure)
         own.valid = "unknown"
     (row,) = judge(weak, f'{ISOLATION} = "known"').assessment
     assert (row.valid, row.lost) == ("unknown", weak.truly_lost[failure] or None)
+
+
+def test_a_loss_shows_that_its_fault_had_an_effect(weak):
+    keep(weak, "primary-isolation").checkers["coverage"] = {"valid": "unknown", "codes": ["fault-not-tested"]}
+    assert judge(weak, f'{ISOLATION} = "known"').valid is True
+
+
+def test_a_slow_start_is_part_of_the_recovery_and_no_failover(tmp_path):
+    run = simulate_failure("primary-kill", down_s=7.5)
+    heal = next(op for op in run.ops if (op.f, op.type, op.time) == ("heal", "ok", to_ns(HEALED_S)))
+    heal.time = to_ns(HEALED_S + 1.9)
+    (row,) = judge(SimulatedAssessment(tmp_path).play("primary-kill", run=run)).assessment
+    assert (row.down_until_healed, row.fault_s, row.recovered_s) == (True, 7, 2)
 
 
 def test_an_accepted_crash_excuses_no_other(weak):
