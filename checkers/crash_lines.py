@@ -26,6 +26,7 @@ from splitbrain.harness.core.util.formatting import shorten
 MAX_TRACE_LINES = 200  # that are searched for the place in the source
 NEARBY_LINES = 6  # that may complete a line
 MAX_BANNER_MESSAGES = 3
+MAX_MESSAGE_LINES = 20  # of one exception
 MAX_SIGNATURE_CHARS = 140
 
 
@@ -94,7 +95,7 @@ _FRAMES = (
     (re.compile(r"Exception|[Ee]rror"), re.compile(r"^\s+at .*[(/\\]([\w.-]+\.\w+:(?:line )?\d+)")),
 )
 _LIBRARY_FRAME = _compile_any(
-    r"[\t/](?:runtime|log|libsanitizer|compiler-rt)/|go\.uber\.org/zap|/logrus|\bat (?:java|jdk|sun)\.",
+    r"[\t/](?:runtime|log|libsanitizer|compiler-rt)/|go\.uber\.org/zap|/logrus|/capnslog/|\bat (?:java|jdk|sun)\.",
     r"print_stacktrace|_fatal_signal|/libc\.so|/libpthread\.so",
 )
 # What precedes the message, and differs from one process to the next: a thread or a process id.
@@ -205,6 +206,9 @@ def _find_last_exception(lines: Sequence[str], positions: range) -> CrashLine | 
         line = lines[position][:MAX_LINE_CHARS]
         if frame := _PYTHON_FRAME.match(line):
             python_frame = f"{frame[1]}:{frame[2]}"
+        elif _FRAME.match(line):
+            header = _find_header(lines, position, positions.start)
+            last = last if header is None else (header, "")
         elif not line[:1].strip() or line.startswith(_TRACE_SEPARATOR):
             continue
         elif python_frame:
@@ -212,6 +216,19 @@ def _find_last_exception(lines: Sequence[str], positions: range) -> CrashLine | 
         elif _has_frames(lines, position) or _RUBY_EXCEPTION.match(line):
             last = (position, "")
     return None if last is None else _read_crash(lines, *last)
+
+
+def _find_header(lines: Sequence[str], frame: int, first: int) -> int | None:
+    """Return where the exception above its first frame begins, since its message may have several lines."""
+    for earlier in reversed(range(max(first, frame - MAX_MESSAGE_LINES), frame)):
+        line = lines[earlier][:MAX_LINE_CHARS]
+        if _FRAME.match(line) or _PYTHON_FRAME.match(line) or _CAUSE.match(line):
+            break
+        if _EXCEPTION.match(line) and not line[0].isspace():
+            return earlier
+        if parse_record(line).message != line or line.startswith("Exception in thread"):  # it begins an entry of the log
+            break
+    return None
 
 
 def _has_frames(lines: Sequence[str], position: int) -> bool:

@@ -26,7 +26,7 @@ POSTGRES = """
 exec postgres -c listen_addresses='*'
 """
 APPLICATION = """
-import os, socket
+import json, os, socket
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 def ask(command):
@@ -38,20 +38,27 @@ def ask(command):
         os._exit(1)
 
 class Handler(BaseHTTPRequestHandler):
-    def answer(self):
-        count = ask({"PUT": "SADD", "GET": "SISMEMBER"}[self.command] + " orders " + self.path)
-        self.send_response(200 if count or self.command == "PUT" else 404)
-        self.end_headers()
+    def do_POST(self):
+        key = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["title"]
+        ask(f"SADD orders {key}")
+        self.answer(200, key)
 
-    do_GET = do_PUT = answer
+    def do_GET(self):
+        key = self.path.removeprefix("/orders/")
+        self.answer(200 if ask(f"SISMEMBER orders {key}") else 404, key)
+
+    def answer(self, status, key):
+        self.send_response(status)
+        self.end_headers()
+        self.wfile.write(json.dumps({"id": key, "title": key} if status == 200 else {}).encode())
 
 ThreadingHTTPServer(("", 8000), Handler).serve_forever()
 """
 SYSTEM_FILE = """
 services = "api"
 port = 8000
-write = { http = 'PUT /orders/{key}', ok = 200 }
-read = { http = 'GET /orders/{key}', ok = 200, missing = 404 }
+write = { http = 'POST /orders {"title": "{key}"}', ok = 200 }
+read = { http = 'GET /orders/{id}', ok = 200, missing = 404 }
 """
 
 
