@@ -28,7 +28,7 @@ from splitbrain.harness.experiments.assessment.stage import Stage, await_health,
 from splitbrain.harness.experiments.assessment.wishes import wants_episodes
 from splitbrain.harness.experiments.single_run import ERROR_FILE, HistoryRun, RunEnd
 from splitbrain.harness.report.assessment.folder import finish_folder
-from splitbrain.harness.report.assessment.rows import format_progress
+from splitbrain.harness.report.assessment.rows import format_progress, get_assessed
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.run.failures import Layout, design_failure
 from splitbrain.harness.run.preparation.consent import obtain_consent
@@ -36,6 +36,7 @@ from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.selection import UNTOUCHED
 from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, FAILURES, PARTS_FOLDER, AssessedService, AssessmentRecord, Part, write_assessment
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import replace_file
@@ -147,7 +148,7 @@ class Assessment:
 
     def _play_episodes(self, deadline: float) -> None:
         """Share the remaining time among the services. On a cache, or after an accepted finding, they would only find that again."""
-        if not wants_episodes(self._request) or self._list_findings() or self._failed_run is not None:
+        if not wants_episodes(self._request) or self._has_found_something() or self._failed_run is not None:
             return
         names = [name for name in self._admitted if not self._stage.services[name].cache]
         for index, name in enumerate(names):
@@ -229,22 +230,24 @@ class Assessment:
             if part.not_played == NOT_REACHED and service in ("", part.service):
                 part.not_played = reason
 
-    def _list_findings(self) -> list[Results]:
-        """Return the results of the invalid parts, without the losses of caches."""
-        caches = {service.name for service in self._record.services if service.cache}
-        played = [part for part in self._record.parts if part.folder in self._results and part.service not in caches]
-        return [self._results[part.folder] for part in played if self._results[part.folder].valid is False]
+    def _list_judged_parts(self) -> list[AssessedRow]:
+        results = judge_assessment(self._folder, self._record, self._results)
+        return [*results.assessment, *get_assessed(results).episodes]
+
+    def _has_found_something(self) -> bool:
+        """An accepted finding counts, but the loss of a cache does not."""
+        return any(not finding.is_cache_loss for row in self._list_judged_parts() for finding in row.findings)
 
     def _finish(self) -> RunEnd:
         if self._failed_run is not None and not self._results:
             self._store_record()
             replace_file(self._folder / ERROR_FILE, f"{self._failed_run.error}\n")
             return RunEnd(self._folder, None, self._failed_run.exit_code)
-        if findings := self._list_findings():
+        if failed := [self._results[row.part] for row in self._list_judged_parts() if row.valid is False]:
             from splitbrain.harness.run.overrides.writing import write_override  # it loads Docker's SDK
 
             with isolate_failure("writing fix.yaml", str(self._folder)):
-                self._record.override = write_override(self._folder, self._request.plan, findings)
+                self._record.override = write_override(self._folder, self._request.plan, failed, self._request.other_options)
         self._store_record()
         results = finish_folder(self._folder, self._record, self._results)
         return RunEnd(self._folder, results, EXIT_INTERRUPTED if self._record.interrupted else results.exit_code)

@@ -1,0 +1,71 @@
+"""Assessments of real containers. The README's first example is another."""
+
+import json
+import signal
+import subprocess
+import sys
+import time
+from xml.etree import ElementTree
+
+import pytest
+
+from splitbrain.harness.testing.compose import ComposeProjects
+from testkit.harness.copies import REDIS, assert_nothing_remains, prepare_image, run_splitbrain, write_compose
+from testkit.harness.official_images import build_stand_in
+
+pytestmark = [pytest.mark.cluster, pytest.mark.docker, pytest.mark.long, pytest.mark.timeout(900)]
+IN_MEMORY = ["redis-server", "--save", "", "--protected-mode", "no"]
+FIRST_START_ONLY = "while ! pg_basebackup -h one -R -c fast -D $$PGDATA; do sleep 1; done; chmod 700 $$PGDATA; exec postgres"
+
+
+def read_rows(folder):
+    return json.loads((folder / "store/latest/results.json").read_text())["assessment"]
+
+
+def test_a_replica_that_stays_broken_hides_no_row(tmp_path):
+    image = build_stand_in("postgres")
+    one = {"image": image, "environment": {"POSTGRES_HOST_AUTH_METHOD": "trust\nhost replication all all trust"}}
+    write_compose(tmp_path, {"one": one, "two": {"image": image, "user": "postgres", "entrypoint": ["sh", "-c", FIRST_START_ONLY]}})
+    with assert_nothing_remains():
+        done = run_splitbrain(tmp_path, "run", "--nemesis", "assess,-kill,-partition,-power")
+    assert done.returncode == 1
+    assert [(row["valid"], row["not_recovered"]) for row in read_rows(tmp_path)] == [(False, ["two"]), (True, [])]
+    assert "is not empty" in " ".join(done.stdout.split())
+
+
+def test_the_loss_of_a_cache_is_shown_and_fails_nothing(tmp_path):
+    image = prepare_image()
+    services = {"db": {"image": image, "command": REDIS, "volumes": ["/data"]}, "cache": {"image": image, "command": IN_MEMORY}}
+    write_compose(tmp_path, services)
+    done = run_splitbrain(tmp_path, "run", "--nemesis", "assess,-stop,-clients,-kill", "--junit", "rows.xml")
+    assert done.returncode == 0
+    assert [(row["service"], row["valid"], row["lost"] > 0) for row in read_rows(tmp_path)] == [("db", True, False), ("cache", True, True)]
+    assert sum(case.find("skipped") is None for case in ElementTree.parse(tmp_path / "rows.xml").iter("testcase")) == 2
+
+
+def test_a_running_project_keeps_the_data_in_its_memory(tmp_path):
+    file = write_compose(tmp_path, {"db": {"image": prepare_image(), "command": IN_MEMORY}})
+    projects = ComposeProjects()
+    try:
+        name = projects.up(file)
+        container = subprocess.check_output(["docker", "ps", "-qf", f"label=com.docker.compose.project={name}"], text=True).strip()
+        client = ["docker", "exec", container, "redis-cli"]
+        subprocess.run([*client, "set", "order", "paid"], check=True)
+        assert run_splitbrain(tmp_path, "run", "--compose", name, "--nemesis", "assess").returncode == 0
+        assert [row["failure"] for row in read_rows(tmp_path)] == ["primary-isolation"]
+        assert subprocess.check_output([*client, "keys", "*"], text=True).split() == ["order"]
+    finally:
+        projects.down()
+
+
+def test_ctrl_c_gives_the_rows_so_far(tmp_path):
+    write_compose(tmp_path, {"db": {"image": prepare_image(), "command": REDIS, "volumes": ["/data"]}})
+    with assert_nothing_remains(), subprocess.Popen([sys.executable, "-m", "splitbrain", "run"], cwd=tmp_path) as process:
+        while not any('"kill"' in file.read_text() for file in tmp_path.glob("store/latest/parts/*/history.jsonl")):
+            assert process.poll() is None
+            time.sleep(0.1)
+        began = time.monotonic()
+        process.send_signal(signal.SIGINT)
+    print(f"it ended {time.monotonic() - began:.1f} s after Ctrl-C")
+    assert process.returncode == 130
+    assert [(row["failure"], row["valid"]) for row in read_rows(tmp_path)] == [("primary-stop", True)]
