@@ -7,7 +7,7 @@ one that is older than a write that survived. This covers sets, queues, lists, l
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Hashable, Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from math import inf
 from typing import Any, NamedTuple
@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from splitbrain.harness.check.losses import ReadResult, find_gaps
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.verdict import AtEnd
-from splitbrain.harness.history.history import History
+from splitbrain.harness.history.history import Call, History
 
 MAX_SAMPLE = 1_000
 ONE_LOG = ""  # the `log` of writes that are taken to be stored in one sequence
@@ -75,13 +75,13 @@ class _Item(NamedTuple):
 class _Contents:
     """Collects what a history wrote, and what was there at the end."""
 
-    def __init__(self, history: History, final_start: float) -> None:
+    def __init__(self, calls: Iterable[Call], final_start: float) -> None:
         self.elements: dict[_Item, Write] = {}
         self.latest: dict[str, tuple[_Item, Write]] = {}  # register -> its last acknowledged write
         self.removed: set[_Item] = set()
         self.shown: dict[str, dict[str, set[str]]] = {}  # key -> node -> the values of its last final read
         self.reads: dict[str, list[ReadResult]] = {}  # key -> all reads of a set or list
-        for call, done in history.calls():
+        for call, done in calls:
             if call.f == "remove":
                 self.removed.add(_make_item(*_split_key(call.value)))
             elif done is not None and done.type == OK:
@@ -119,12 +119,27 @@ def find_fates(history: History, events: Sequence[Any], at_ends: Sequence[AtEnd]
     if not incomplete or final_start is None:
         return Fates()
     if incomplete[0].of == "keys":
-        return _find_register_fates(history, _Contents(history, final_start), incomplete[0])
+        return _find_register_fates(history, _Contents(history.calls(), final_start), incomplete[0])
     if incomplete[0].of in ("adds", "appends", "enqueues", "sends"):
-        fates = _find_element_fates(history, _Contents(history, final_start), _find_rival_primaries(events))
+        calls = _select_log_calls(history, incomplete[0], final_start) if incomplete[0].of == "sends" else history.calls()
+        fates = _find_element_fates(history, _Contents(calls, final_start), _find_rival_primaries(events))
         fates.lost = [_apply_window(write, incomplete[0]) for write in fates.lost if _is_counted(write, incomplete[0])]
         return fates
     return Fates()
+
+
+def _select_log_calls(history: History, at_end: AtEnd, final_start: float) -> Iterator[Call]:
+    """Return the final phase, and the sends from the first lost one on. The other polls are most of a log's history."""
+    import numpy as np
+
+    outline = history.outline
+    invoked, done = outline.calls()
+    first_lost = min((loss.ops[0] for loss in at_end.lost), default=len(history))
+    chosen = (done >= first_lost) & (~outline.named("poll")[invoked] | (outline.time[invoked] >= final_start))
+    is_needed = np.zeros(len(history), np.bool_)
+    is_needed[invoked[chosen]] = is_needed[done[chosen]] = True
+    ops = {op.index: op for op in history.where(is_needed)}
+    return (Call(ops[begin], ops[end]) for begin, end in zip(invoked[chosen].tolist(), done[chosen].tolist(), strict=True))
 
 
 def _is_counted(write: Write, at_end: AtEnd) -> bool:
