@@ -89,6 +89,7 @@ def check_on_arrays(history: History, context: CheckContext, findings: Findings,
         if (start_ns := find_final_start(context, final)) is not None:
             passed = {(key, value) for key, value, _ in describe_messages(messages, np.flatnonzero(lost))}
             fates.settle(read_final_arrays(messages, history, start_ns), passed)
+            require(not fates.withdrawn)
             is_explained = [(key, value) in fates.explained for key, value, _ in describe_messages(messages, unseen)]
             unseen = unseen[~np.array(is_explained, np.bool_)]
         require(final or not len(unseen))

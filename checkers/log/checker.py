@@ -142,7 +142,8 @@ class Log:
             expiry = Expiry(logs, polls.passes, self.retention, self.compaction)
             findings, expired = [finding for finding in findings if not expiry.excuses(finding)], expiry.records
         fates.settle(polls, {(finding.key, finding.values[0]) for finding in findings if finding.type == LOST}, expired)
-        findings = [finding for finding in findings if finding.type != UNSEEN or (finding.key, finding.values[0]) not in fates.explained]
+        dropped = {UNSEEN: fates.explained, LOST: fates.withdrawn}
+        findings = [finding for finding in findings if (finding.key, finding.values[0]) not in dropped.get(finding.type, ())]
         return findings, [record for record in unseen_values if record not in fates.explained]
 
 

@@ -34,12 +34,14 @@ class LogAccount:
 
     lost       the lost records
     explained  those, and the others for whose absence the account has a reason
+    withdrawn  those that rules.py reports as lost, but that may still arrive
     """
 
     def __init__(self, history: History, context: CheckContext) -> None:
         self.account = WriteAccount("sends", history, context)
         self.lost: set[KeyValue] = set()
         self.explained: set[KeyValue] = set()
+        self.withdrawn: set[KeyValue] = set()
         self._history, self._context = history, context
         self._unreported: list[tuple[Record, KeyValue, Pass]] = []
 
@@ -78,6 +80,9 @@ class LogAccount:
         self.account.add_present(len(late))
         writes = {value: record.ack for value, record in records.items() if value not in late}
         doubt = None if complete else UNFINISHED_PASS
+        if self.account.find_doubt(key) is not None:  # an earlier poll may have passed their offsets before the log was truncated
+            self.withdrawn.update((key, value) for value in reported - overtaken)
+            reported = reported & overtaken
         settled = self.account.settle(key, writes, shown, self._context.nodes, doubt, overtaken | reported)
         lost = {value: record for value, record in records.items() if value in settled.lost} if settled.lost else {}
         self._note_losses(key, lost, ReadResult(lacking.assign, lacking.end, ()))

@@ -166,4 +166,6 @@ def collect_findings(logs: Logs, final: bool, unfinished: bool = False, rewinds:
         return findings + [
             Finding(UNSEEN, key, (writer,), (value,)) for (key, value), writer in writers if writer is not None
         ], unseen_values
+    if unfinished:  # nothing has waited for records that are only late
+        return findings, unseen_values
     return findings + list(find_confirmed_unseen(logs, unseen_values)), unseen_values

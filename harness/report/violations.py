@@ -191,6 +191,10 @@ def _write_type_headline(results: Results, type_: str) -> str:
     """Describe the worst type, with the number of transactions or reads that were checked if there is room."""
     if type_ == "duplicate-element" and "application" in results.tested and any(row.doubled for row in results.availability):
         return _describe_doubled_writes(results)
+    if type_ == "not-recovered" and (
+        stuck := [each.witness for each in results.anomalies if each.type == type_ and "line" in each.witness]
+    ):
+        return f'{stuck[0]["node"]} never served again, and keeps logging "{stuck[0]["line"]}" ({_format_name(results, type_)})'
     headline = _describe_type(results, type_, among=True)
     if len(headline) > MAX_HEADLINE_CHARS and _format_transaction_count(results, type_):
         return _describe_type(results, type_)

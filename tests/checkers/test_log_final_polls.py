@@ -58,6 +58,13 @@ def test_final_polls_decide(polls, option, valid, lost):
     assert check_and_verify(checker, with_table(history), CheckContext()) == verdict
 
 
+def test_an_unfinished_run_has_not_waited_for_its_last_records():
+    history = make_history([0], [])
+    history.replace_ops([replace(history.ops[11], value=[["poll", {}]])])  # the first consumer gets nothing
+    assert Log().check(history, CheckContext()).counts == {"unseen": 3}
+    assert Log().check(history, CheckContext(is_run=True)).valid == "unknown"
+
+
 def test_the_verifier_rejects_a_loss_that_the_polls_do_not_show():
     history = make_history([0], [])
     loss = Log(final=True).check(history, CheckContext()).anomalies[-1]
