@@ -70,7 +70,7 @@ _SURVIVED = _compile_any(
     r"FATAL: +(?:canceling authentication|unsupported frontend protocol|could not send end-of-streaming|too many connections)",
 )
 _DUMPED = re.compile(r"""\t| +(?:at |["']?\w+["']?: )""")  # a frame, a field of an object, or the rest of a statement
-_AFTER_ERRORS = re.compile(r"Aborting$|Fatal [Aa]ssertion")  # the errors before it have the reason
+_AFTER_ERRORS = re.compile(r"Aborting$|Fatal [Aa]ssertion|Please read the documentation")  # the errors before it have the reason
 _BANNER = re.compile(r"[\W_]*(?:[A-Z]+[\W_]+)*(?:PANIC|FATAL|ERROR|FAILED|(?i:fatal error|panic))(?: \(\w+ [\d.]+\))?[\W_]*")
 _LETTER = re.compile(r"[^\W\d_]")
 _EXCEPTION = re.compile(r"\s*(?:Uncaught )?[\w.$]*(?:Exception|[Ee]rror)\b[\w$]*(?: \[\w+\]| \(\w+\))?(?::|$)")

@@ -79,7 +79,10 @@ def _list_notes(evidence: CrashEvidence, context: CheckContext) -> Iterator[Reas
         ends = [end for end in evidence.list_ends(ruling) if _deserves_note(end, ruling, evidence)]
         if ends:
             nodes = format_name_list(sorted({end.node for end in ends}))
-            yield Reason(code, headline.format(nodes), _build_anomaly(evidence.explain(ends[0]), evidence, context).message)
+            example = _build_anomaly(evidence.explain(ends[0]), evidence, context).message
+            if ruling is Ruling.RESTARTED:  # the reason is known, and the last output is mostly requests
+                example = example.partition(f"; {LAST_OUTPUT_MARKER}")[0]
+            yield Reason(code, headline.format(nodes), example)
 
 
 def _deserves_note(end: ProcessEnd, ruling: Ruling, evidence: CrashEvidence) -> bool:
