@@ -69,7 +69,7 @@ def run_complete_searches(
 
 def _decide_by_micro_ops(txns: Sequence[Txn], model: str, result: SearchResult, assumed: Sequence[str]) -> frozenset[str]:
     """Decide PRAM or a session guarantee, apart from the user's assumptions. Update `result` and return the violated models."""
-    from splitbrain.checkers.rw_register.micro_ops import check_micro_ops
+    from splitbrain.checkers.weak_isolation.micro_ops import check_micro_ops
 
     verdict = check_micro_ops(txns, model)
     if verdict.valid == "unknown":

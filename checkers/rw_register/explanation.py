@@ -40,8 +40,7 @@ def _to_json(value: Hashable) -> Any:
     return None if value is None or value is UNSEEN else to_json_value(value)
 
 
-def mop_to_json(mop: Mop) -> Any:
-    """Return what a micro-op wrote or read, as a witness quotes it."""
+def _mop_to_json(mop: Mop) -> Any:
     return _to_json(mop.value)
 
 
@@ -72,7 +71,7 @@ def _explain_steps(type_: str, steps: Sequence[tuple[Txn, int, Dependency | Dema
     by_name = {names[txn.number]: txn for txn in involved}
     mentioned = ". ".join(format_txn(name, txn, format_mop) for name, txn in by_name.items())
     message = f"{mentioned}. {'; '.join(edge['why'] for edge in witness_edges)}: so T1 comes before itself, a contradiction."
-    return build_anomaly(type_, message, by_name, mop_to_json, {"edges": witness_edges})
+    return build_anomaly(type_, message, by_name, _mop_to_json, {"edges": witness_edges})
 
 
 def _build_witness_edge(first: Txn, kind: int, evidence: Dependency | Demand | None, second: Txn, names: dict[int, str]) -> dict[str, Any]:
@@ -157,7 +156,7 @@ def explain_cyclic_versions(contradiction: CyclicVersions) -> Anomaly:
     null_note = " Nothing comes before null, the initial value:" if contradiction.claims[-1].after is None else ""
     message = f"{mentioned}.{null_note} {'; '.join(str(claim['why']) for claim in claims)}: a contradiction."
     witness = {"edges": [], "key": to_json_value(contradiction.key), "claims": claims}
-    return build_anomaly("cyclic-versions", message, by_name, mop_to_json, witness, to_json_value(contradiction.key))
+    return build_anomaly("cyclic-versions", message, by_name, _mop_to_json, witness, to_json_value(contradiction.key))
 
 
 def explain_finding(finding: Finding) -> Anomaly:
@@ -169,7 +168,7 @@ def explain_finding(finding: Finding) -> Anomaly:
         f"{'. '.join(format_txn(name, txn, format_mop) for name, txn in list(by_name.items())[:MAX_QUOTED])}. {sentence}, a contradiction."
     )
     witness = {"edges": [], "key": to_json_value(finding.key), "value": _to_json(finding.value), "expected": _to_json(finding.expected)}
-    return build_anomaly(finding.type, message, by_name, mop_to_json, witness, to_json_value(finding.key))
+    return build_anomaly(finding.type, message, by_name, _mop_to_json, witness, to_json_value(finding.key))
 
 
 _EXPLAINERS: dict[str, Callable[[Finding, list[str]], str]] = {

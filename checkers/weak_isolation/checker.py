@@ -62,7 +62,7 @@ class WeakIsolation(InitialValueOption):
         expected = self.consistency or model_named(context.expected or "causal")
         has_first_txn = bool(history.header.get("first_txn"))
         if expected in MICRO_OP_MODELS:
-            from splitbrain.checkers.rw_register.micro_ops import check_micro_ops
+            from splitbrain.checkers.weak_isolation.micro_ops import check_micro_ops
 
             return self.add_initial_note(check_micro_ops(self.replace_initial(read_register_txns(history)), expected, has_first_txn))
         result = _check_large(history, has_first_txn, _required_level(expected), self.initial)

@@ -43,7 +43,8 @@ def _format_register(value: Any) -> str:
     return "null" if value is None else format_value(value)
 
 
-def _mop_to_json(mop: Mop) -> Any:
+def mop_to_json(mop: Mop) -> Any:
+    """Return what a micro-op wrote or read, as a witness quotes it."""
     return None if mop.value is None or mop.value is UNSEEN else to_json_value(mop.value)
 
 
@@ -102,7 +103,7 @@ def _build_witness_edge(txn_names: _TxnNames, level: Level, source: int, target:
         reason = "precedes every transaction" if source == INITIAL else "writes the initial values and precedes every transaction"
         return {**edge, "why": f"{source_name} {reason}, {target_name} too"}
     mop = txn_names.mop(edge_reason.reader, edge_reason.at)
-    edge |= {"key": to_json_value(mop.key), "value": _mop_to_json(mop), "reader": txn_names.name(edge_reason.reader), "at": edge_reason.at}
+    edge |= {"key": to_json_value(mop.key), "value": mop_to_json(mop), "reader": txn_names.name(edge_reason.reader), "at": edge_reason.at}
     if edge_reason.kind == WR:
         return {**edge, "why": f"{target_name} read {_format_register(mop.value)} in {format_value(mop.key)}, which {source_name} wrote"}
     reader, key = txn_names.name(edge_reason.reader), format_value(mop.key)
@@ -175,7 +176,7 @@ def explain_finding(finding: Finding, order: BaseOrder, by_sessions: bool) -> An
             f"{reader} wrote {_format_register(finding.own)} to {key} and then read {value}, though no other transaction may "
             "write in between"
         )
-    witness = {"edges": [], "key": to_json_value(mop.key), "value": _mop_to_json(mop), "reader": reader, "at": finding.at}
+    witness = {"edges": [], "key": to_json_value(mop.key), "value": mop_to_json(mop), "reader": reader, "at": finding.at}
     return _build_level_anomaly(finding.type, Level.READ_COMMITTED, f"{sentence}: a contradiction.", txn_names, witness, by_sessions)
 
 
@@ -187,7 +188,7 @@ def _last_write(txns: Sequence[Txn], finding: Finding, mop: Mop) -> Any:
 def _build_level_anomaly(type_: str, level: Level, text: str, txn_names: _TxnNames, witness: dict[str, Any], by_sessions: bool) -> Anomaly:
     txns = {name: txn_names.order.reading.txns[number] for number, name in txn_names.names.items()}
     quotes = ". ".join(map(txn_names.quote, txn_names.names))
-    result = build_anomaly(type_, f"{quotes}. {text}", txns, _mop_to_json, witness, witness.get("key"))
+    result = build_anomaly(type_, f"{quotes}. {text}", txns, mop_to_json, witness, witness.get("key"))
     if by_sessions:
         result.rules_out = [*violated_level_names(level), *(model for model in result.rules_out if model not in LEVEL_NAMES.values())]
     else:

@@ -29,7 +29,7 @@ class _Txn(NamedTuple):
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """Return whether the quoted ops are in the history and demonstrate the anomaly. Each edge takes a pass over the history."""
     if "micro_ops" in anomaly.witness:
-        from splitbrain.checkers.rw_register.micro_ops import verify_micro_ops
+        from splitbrain.checkers.weak_isolation.micro_ops import verify_micro_ops
 
         return verify_micro_ops(history, anomaly)
     txns = _read_txns(history)

@@ -146,7 +146,7 @@ def _is_causal(txns):
 def _keeps(ops, guarantee):
     mops = [op[2][0] for op in ops]
     lists = [value for f, _, value in mops if f == "r"]
-    if set().union(*lists) - {value for f, _, value in mops if f != "r"}:
+    if any(["append", key, element] not in mops for f, key, value in mops if f == "r" for element in value):
         return False
     names = {"ar": "read-your-writes", "rr": "monotonic-reads", "aa": "monotonic-writes", "ra": "writes-follow-reads"}
     for a, b in _list_session_pairs(ops):

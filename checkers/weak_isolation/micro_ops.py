@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from splitbrain.checkers.rw_register.explanation import format_mop, mop_to_json
 from splitbrain.checkers.sequential import verifier as view_verifier
 from splitbrain.checkers.sequential.checker import PramRegister
 from splitbrain.checkers.sessions import verifier as guarantee_verifier
@@ -18,6 +17,7 @@ from splitbrain.checkers.transactions.formatting import build_anomaly, format_tx
 from splitbrain.checkers.transactions.session_models import PRAM, list_violated_with, name_violation
 from splitbrain.checkers.transactions.txns import WRITE, Mop, Txn, format_value, read_register_txns, to_json_value
 from splitbrain.checkers.transactions.verdicts import build_verdict
+from splitbrain.checkers.weak_isolation.explanation import format_mop, mop_to_json
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Verdict
