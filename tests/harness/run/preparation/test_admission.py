@@ -87,6 +87,7 @@ def system(tmp_path, monkeypatch):
     monkeypatch.setattr(look_command, "probe_possible_faults", lambda project, copy: None)
     monkeypatch.setattr(single_run, "create_run_folder", begin)
     monkeypatch.setattr(session, "create_record", begin)
+    monkeypatch.setattr(run_command.Assessment, "play", lambda self: begin(self.make_plan()))
     monkeypatch.setattr("splitbrain.harness.clusters.docker.session.open_project_session", begin)
     monkeypatch.setattr(
         run_command, "run_and_report", lambda plan, *more, real=run_command.run_and_report: (real if plan.urls else begin)(plan, *more)
