@@ -139,6 +139,8 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         steps: list[Any] = [self.plane.open()]
         if not self.spec.attach:
             steps += [self._in_thread(self._make_node, node) for node in self.nodes]
+        if self.is_copy:
+            steps.append(self._in_thread(self._follow_log_files))
         await finish_all(steps)
         if self.spec.attach:
             await self._for_each_node(self._containers.follow_output, [node.name for node in self.nodes])
@@ -443,6 +445,10 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         assert self._created is not None
         with self._connected_engine.translate_errors(f"creating the container of {node.name}"):
             self._created.make_node(node, self._service(node))
+
+    def _follow_log_files(self) -> None:
+        labels = run_labels(self.run_id, self.spec.owner_pid, "once")
+        self._containers.follow_log_files(labels, lambda says: self._emit_threadsafe("warning", {"says": says}))
 
     def _find_offers(self) -> Sequence[Mechanism]:
         with self._connected_engine.translate_errors("inspecting the images"):

@@ -21,7 +21,9 @@ from splitbrain.harness.clusters.docker.engine import Engine, format_api_error
 from splitbrain.harness.clusters.docker.exec_command import exec_in_container
 from splitbrain.harness.clusters.docker.images import helper_tag
 from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot, Inspector
-from splitbrain.harness.clusters.docker.watch import EventWatcher, ServiceLog
+from splitbrain.harness.clusters.docker.logs.files import LogFiles
+from splitbrain.harness.clusters.docker.logs.service_log import ServiceLog
+from splitbrain.harness.clusters.docker.watch import EventWatcher
 from splitbrain.harness.core.errors import LostError, SetupError
 from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.target import Node, Service
@@ -59,6 +61,7 @@ class NodeContainers:
         names = {self.container(node): node.name for node in nodes}
         self._exits = EventWatcher(engine, names, self._handle_start, self._handle_exit, self._handle_stop, on_signal)
         self._closing = False
+        self._log_files: LogFiles | None = None
         self._signals: Counter[tuple[str, str]] = Counter()  # (node, the time of a start) -> our kills and stops of that start
         self._signals_lock = threading.Lock()
         self._stopped_externally: set[str] = set()  # nodes that were stopped from outside
@@ -85,7 +88,7 @@ class NodeContainers:
             self.snapshots[node.name] = self.snapshots[node.name]._replace(came_from=addresses)
 
     def _open_log(self, node: Node) -> ServiceLog:
-        return ServiceLog(self._engine, self._log_folder / node.name / "service.log")
+        return ServiceLog(self._engine, self._log_folder / node.name / "service.log", is_attached=self._created is None)
 
     def watch(self) -> None:
         """Start watching for starts and exits."""
@@ -133,6 +136,13 @@ class NodeContainers:
         with self._engine.translate_errors(f"reading {node.name}'s output"):
             self._logs[node.name].follow(snapshot.container, snapshot.terminal, is_new)
 
+    def follow_log_files(self, labels: Mapping[str, str], warn: Callable[[str], None]) -> None:
+        """Record what the servers log to files from now on. The labels are for a helper container."""
+        for node in list(self._by_name.values()):
+            self.inspect(node)
+        self._log_files = LogFiles(self._engine, self.snapshots, lambda name: self._logs[name].writer, warn)
+        self._log_files.open(labels)
+
     def start(self, node: Node) -> None:
         """Rewrite the node's configuration files and start it, unless it is running. Raise SetupError if it does not start."""
         snapshot = self.inspect(node)
@@ -151,6 +161,7 @@ class NodeContainers:
                         self._created.write_conf(node, self._service(node))
                     # Let the previous output be written, then attach before the start so that no line is missed.
                     self._logs[node.name].wait_for_end(scale_limit(LAST_OUTPUT_TIMEOUT_S))
+                    self._finish_log_files(node.name)
                     self._logs[node.name].follow(snapshot.container, snapshot.terminal)
                     self._engine.api.start(snapshot.container)
             except APIError as error:
@@ -289,6 +300,8 @@ class NodeContainers:
     def close(self) -> None:
         """Stop watching events and output."""
         self._exits.close()
+        if self._log_files is not None:
+            self._log_files.close()
         for log in self._logs.values():
             log.close()
 
@@ -313,5 +326,17 @@ class NodeContainers:
     def _handle_exit(self, name: str, code: int, expected: bool) -> None:
         self._refresh(name)  # another container may get its address now
         if not expected and not self._closing:
-            self._logs[name].wait_for_end(scale_limit(LAST_OUTPUT_TIMEOUT_S))
-            self._on_exit(name, code, " | ".join(self._logs[name].last)[-400:])
+            self._finish_log_files(name)
+            lines = self._logs[name].read_last_lines(*self._find_lifetime(name), scale_limit(LAST_OUTPUT_TIMEOUT_S))
+            self._on_exit(name, code, " | ".join(lines)[-400:])
+
+    def _finish_log_files(self, name: str) -> None:
+        """Read the files of a node that has ended. That mounts its disks, so after the run's own faults it must wait for the start."""
+        if self._log_files is not None:
+            self._log_files.read_rest(name, self._find_lifetime(name)[1])
+
+    def _find_lifetime(self, name: str) -> tuple[float, float]:
+        """Return the times of the node's last two exits, on our clock. The event of a start comes only after its first output."""
+        exits = [at - self._engine.clock_ahead_s for at in self._exits.exit_times[name][-2:]]
+        before = exits[0] if len(exits) == 2 else 0.0
+        return before, exits[-1] if exits else time.time()

@@ -1,18 +1,12 @@
-"""Watches containers for starts and exits, and records their services' output line by line.
-
-An unexpected exit is a finding, and the last output, with the controller's arrival times, is what users read first. One thread reads the
-Engine's events. Each node's output has its own thread, which attaches before the container starts so that no line is missed.
-"""
+"""Watches containers for starts and exits. One thread reads the Engine's events."""
 
 from __future__ import annotations
 
 import contextlib
-import socket
 import threading
 import time
-from collections import Counter, deque
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
-from pathlib import Path
 from typing import Any
 
 import requests
@@ -21,7 +15,6 @@ from docker.errors import DockerException
 
 from splitbrain.harness.clusters.docker.container_settings import describe_container
 from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.helper import FrameParser, attach_stdio
 from splitbrain.harness.core.masking import mask_output
 from splitbrain.harness.core.secret_search import register_settings
 from splitbrain.harness.core.util.colours import strip_colours
@@ -30,8 +23,6 @@ from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 RETRY_S = 0.5
 CATCH_UP_LIMIT_S, POLL_INTERVAL_S = 5.0, 0.05
 EVENT_FILTERS = {"type": ["container", "volume"]}
-CHUNK = 1 << 16
-MAX_EARLIER_LINES = 10_000
 STOP_EVENT_WAIT_S = 1.0  # how long to wait for a `stop` event; an idle Engine takes a few milliseconds
 DOCKER_ERRORS = (DockerException, requests.RequestException, urllib3.exceptions.HTTPError, OSError, ValueError)
 
@@ -67,6 +58,7 @@ class EventWatcher:
         self._thread = threading.Thread(target=self._run, name="docker-events", daemon=True)
         self._since = 0.0  # on the Engine's clock
         self._handling = threading.Lock()
+        self.exit_times: dict[str, list[float]] = defaultdict(list)  # by node, on the Engine's clock
         self.volume_removals: Counter[str] = Counter()  # a volume's name does not show that it was made anew
 
     def start(self) -> None:
@@ -145,6 +137,7 @@ class EventWatcher:
                 delayed_exit.cancel()
                 self._on_stop(node)
         elif event["Action"] == "die":
+            self.exit_times[node].append(self._since)
             with self._lock:
                 expected = self._expected[node] > 0
                 self._expected[node] -= expected
@@ -155,75 +148,6 @@ class EventWatcher:
                 # This may be a `docker stop`. Report the exit only if no `stop` event cancels the timer.
                 self._held_back[node] = threading.Timer(scale_limit(STOP_EVENT_WAIT_S), self._on_exit, exit_arguments)
                 self._held_back[node].start()
-
-
-class ServiceLog:
-    """Writes one node's output to logs/<node>/service.log, with secrets masked."""
-
-    def __init__(self, engine: Engine, path: Path) -> None:
-        self._engine, self._path = engine, path
-        self._lock = threading.Lock()
-        self._socket: socket.socket | None = None
-        self._thread: threading.Thread | None = None
-        self._container = ""  # the id of the one that was followed last
-        self.last: deque[str] = deque(maxlen=5)
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.touch()
-
-    def follow(self, container: str, terminal: bool = False, is_new: bool = False) -> None:
-        """Record the container's output until it exits; call this once for each start. Docker's exceptions propagate.
-
-        The earlier output is recorded too if the container `is_new`, or has taken the place of the last one.
-        """
-        with self._lock:
-            if self._container not in ("", container):
-                is_new = True
-                self.close()
-                self.last.clear()
-            elif self._thread is not None and self._thread.is_alive():
-                return
-            inspection = self._engine.api.inspect_container(container)
-            register_settings([describe_container(inspection)])
-            self._socket = attach_stdio(self._engine, container, stdin=False)
-            if is_new:  # after attaching, since a repeated line is better than a missing one
-                self._copy_earlier_output(container)
-            self._container = container
-            self._thread = threading.Thread(target=self._copy_output, args=(self._socket, terminal), name="docker-log", daemon=True)
-            self._thread.start()
-
-    def wait_for_end(self, limit_s: float) -> None:
-        """Wait until the last output of an exited container has been written."""
-        if self._thread is not None:
-            self._thread.join(limit_s)
-
-    def close(self) -> None:
-        """Stop recording."""
-        if self._socket is not None:
-            with contextlib.suppress(OSError):
-                self._socket.shutdown(socket.SHUT_RDWR)
-        self.wait_for_end(1.0)
-
-    def _copy_earlier_output(self, container: str) -> None:
-        with contextlib.suppress(*DOCKER_ERRORS), open(self._path, "ab") as file:  # its log driver may keep none
-            self._write(file, _timestamp(), self._engine.api.logs(container, tail=MAX_EARLIER_LINES).splitlines())
-
-    def _copy_output(self, stream: socket.socket, terminal: bool) -> None:
-        frames, partial_lines = FrameParser(terminal), {1: b"", 2: b""}
-        with open(self._path, "ab", buffering=0) as file, contextlib.suppress(OSError):
-            while data := stream.recv(CHUNK):
-                stamp = _timestamp()
-                for kind, part in frames.feed(data):
-                    *lines, partial_lines[kind] = (partial_lines.get(kind, b"") + part).split(b"\n")
-                    self._write(file, stamp, lines)
-            self._write(file, _timestamp(), [rest for rest in partial_lines.values() if rest])
-        stream.close()
-
-    def _write(self, file: Any, stamp: str, lines: list[bytes]) -> None:
-        for line in lines:
-            text = line.rstrip(b"\r").decode(errors="replace")
-            text = mask_output(text)
-            self.last.append(text)
-            file.write(f"{stamp}{text}\n".encode())
 
 
 def read_last_line(engine: Engine, inspection: Mapping[str, Any]) -> str:
@@ -237,9 +161,3 @@ def read_last_line(engine: Engine, inspection: Mapping[str, Any]) -> str:
         return ""
     register_settings([describe_container(inspection)])
     return strip_colours(mask_output(text)).strip().rpartition("\n")[2][:300]
-
-
-def _timestamp() -> str:
-    """Return the controller's time (UTC) in the format that the logs of all clusters use."""
-    now = time.time()
-    return time.strftime("%H:%M:%S", time.gmtime(now)) + f".{int(now * 1e3) % 1000:03d} "

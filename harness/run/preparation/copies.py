@@ -6,6 +6,7 @@ import contextlib
 import os
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.masking import MASK_IN_COMMAND
@@ -75,7 +76,7 @@ def _attach_to_copy(plan: Plan, is_application: bool = False, reuse_images: bool
 
     disks = DiskRequest() if is_application else build_disk_request(plan)  # an application's `target` is its scenario file
     commands = list_local_commands(plan.schedule)
-    settings = CopySettings(commands, read_ready_timeout(plan), plan.keep, plan.offline, reuse_images, disks=disks)
+    settings = CopySettings(commands, read_ready_timeout(plan), plan.keep, plan.offline, reuse_images, disks=disks, store=Path(plan.store))
     with open_copy(plan.copy_source, _say, settings) as copy, export_variables(copy.environment):
         plan.copy = copy
         try:

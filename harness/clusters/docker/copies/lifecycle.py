@@ -9,6 +9,7 @@ import secrets
 import shlex
 import shutil
 import threading
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -23,6 +24,7 @@ from splitbrain.harness.clusters.docker.copies.advertised import list_advertised
 from splitbrain.harness.clusters.docker.copies.binds import list_binds
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.copies.disks import provide_disks, shorten_anonymous_volumes
+from splitbrain.harness.clusters.docker.copies.evidence import register_copy_secrets, store_logs_on_failure
 from splitbrain.harness.clusters.docker.copies.filling import fill_private_copies, survey_engine_host
 from splitbrain.harness.clusters.docker.copies.firewall import install_firewall
 from splitbrain.harness.clusters.docker.copies.host_files import PathFacts
@@ -41,6 +43,7 @@ from splitbrain.harness.clusters.docker.created import remove_run
 from splitbrain.harness.clusters.docker.engine import RUN, Engine
 from splitbrain.harness.clusters.docker.helper import remove_container
 from splitbrain.harness.clusters.docker.images import ensure_images
+from splitbrain.harness.clusters.docker.watch import DOCKER_ERRORS
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Completed, Say
 from splitbrain.harness.core.protocols.copies import Copy, CopyDiscarded, CopySource, DiskRequest
@@ -55,6 +58,7 @@ class CopySettings(NamedTuple):
     commands         the user's commands that will run on this machine, apart from the set-up
     ready_timeout_s  the user's limit for the start
     reuse_images     an earlier copy of the same series has built them
+    store            where the logs of a failed start go
     """
 
     commands: Sequence[str] = ()
@@ -63,9 +67,11 @@ class CopySettings(NamedTuple):
     offline: bool = False
     reuse_images: bool = False
     disks: DiskRequest = DiskRequest()
+    store: Path | None = None
 
 
 DEFAULT_SETTINGS = CopySettings()
+_workers: dict[CopySource, set[str]] = defaultdict(set)  # what this command's earlier copies have shown
 
 
 @contextlib.contextmanager
@@ -87,14 +93,23 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
             copy = _prepare_copy(engine, blueprint, folder, settings.disks, compose.is_legacy)
         if settings.keep:
             removal.enter_context(_keep_copy(removal.pop_all(), say, _describe_kept(compose, copy)))
+        if settings.store is not None:
+            removal.enter_context(store_logs_on_failure(engine, copy, settings.store))
         say(f"starting a copy of {' + '.join(Path(file).name for file in source.files)} as the project {copy.project}")
         for note in copy.notes:
             say(f"note: {note}")
+        readiness = ReadinessWait(engine, copy.project, say, settings.ready_timeout_s, _workers[source])
         with engine.translate_errors("starting the copy"):
-            notes = _start_copy(engine, compose, copy, source.set_up, settings.ready_timeout_s, say)
+            notes = _start_copy(engine, compose, copy, readiness, source.set_up, settings.ready_timeout_s, say)
+        removal.callback(_remember_workers, source, readiness)
         for note in notes:
             say(f"note: {note}")
         yield msgspec.structs.replace(copy, notes=(*copy.notes, *notes))
+
+
+def _remember_workers(source: CopySource, readiness: ReadinessWait) -> None:
+    with contextlib.suppress(*DOCKER_ERRORS):  # the next copy then waits for them again
+        _workers[source] |= readiness.list_workers()
 
 
 def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, say: Say) -> Blueprint:
@@ -151,10 +166,12 @@ def _prepare_copy(engine: Engine, blueprint: Blueprint, folder: Path, request: D
     )
 
 
-def _start_copy(engine: Engine, compose: Compose, copy: Copy, set_up: str, limit_s: float | None, say: Say) -> list[str]:
+def _start_copy(
+    engine: Engine, compose: Compose, copy: Copy, readiness: ReadinessWait, set_up: str, limit_s: float | None, say: Say
+) -> list[str]:
     """Start the containers, form the cluster, and wait until all is ready. Return notes for the user."""
-    readiness = ReadinessWait(engine, copy.project, say, limit_s)
     _bring_up(functools.partial(start_services, engine, compose, copy, say), readiness, needs_health=not set_up)
+    register_copy_secrets(engine, copy)
     if set_up:
         say("running the set-up command")
         completed = run_local_command(["/bin/sh", "-c", set_up], copy.environment, limit_s or READY_TIMEOUT_S, threading.Event())
@@ -207,6 +224,8 @@ def _describe_kept(compose: Compose, copy: Copy) -> str:
 def _remove_copy(engine: Engine, blueprint: Blueprint, say: Say) -> None:
     """Remove everything of a copy. A failure is printed and not raised, since it must replace neither a verdict nor an earlier error."""
     with defer_first_interrupt():
+        with contextlib.suppress(OSError):  # the terminal may be gone
+            say("removing the copy")
         try:
             with engine.translate_errors("removing the copy"):
                 problems = _remove_objects(engine, blueprint)

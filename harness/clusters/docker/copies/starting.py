@@ -41,7 +41,7 @@ def start_services(engine: Engine, compose: Compose, copy: Copy, say: Say, stop:
             return Completed(0, "", "")
         if startable := list_startable(services, states):
             completed = compose.run([*up, "--no-deps", *startable], copy.environment, stop)
-            if completed.code:
+            if completed.code and GAVE_UP not in completed.stderr:
                 break
     return completed
 

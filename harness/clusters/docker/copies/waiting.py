@@ -14,19 +14,20 @@ from __future__ import annotations
 import contextlib
 import re
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, NoReturn
 
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker.attach import ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.copies.disks import is_placeholder
+from splitbrain.harness.clusters.docker.copies.evidence import quote_reason, read_log
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import list_processes, read_listening_ports
-from splitbrain.harness.clusters.docker.watch import read_last_line
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.masking import mask_output
 from splitbrain.harness.core.protocols.cluster import Say
+from splitbrain.harness.core.util.colours import strip_colours
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.core.util.launchers import is_idle
 
@@ -45,14 +46,20 @@ ENTRY_SCRIPT = re.compile(r"\S*sh \S*entrypoint\.sh (\S*/)?(postgres|mysqld|mari
 SCRIPT_WITH_OPTIONS = re.compile(r"\S*sh \S*entrypoint\.sh -.*")
 DATABASE_PORTS = frozenset({"5432/tcp", "3306/tcp", "27017/tcp"})
 BITNAMI_SET_UP = re.compile(r"\S*sh /opt/bitnami/scripts/[\w-]+/setup\.sh")  # its temporary server may listen on the network
+LONGER_TIMEOUT = "-o ready_timeout=SECONDS waits longer"
+LONGER_START_PERIOD = "if it is only slow, give its health check a longer `start_period`, since Compose does not wait for it otherwise"
 RESTARTING = "is restarting"
 Inspection = Mapping[str, Any]
 
 
 class ReadinessWait:
-    """The wait for one project. `limit_s` is the user's time limit, if any. `notes` has what was not waited for to its end."""
+    """The wait for one project. `limit_s` is the user's time limit, if any. `notes` has what was not waited for to its end.
 
-    def __init__(self, engine: Engine, project: str, say: Say, limit_s: float | None = None) -> None:
+    `workers` are the services that `list_workers` has returned for an earlier copy.
+    """
+
+    def __init__(self, engine: Engine, project: str, say: Say, limit_s: float | None = None, workers: Collection[str] = ()) -> None:
+        self._workers = workers
         self._engine, self._project, self._say, self._limit_s = engine, project, say, limit_s
         self._listening: set[tuple[str, str]] = set()  # this and the next have results of `_identify_start`
         self._prepared: set[tuple[str, str]] = set()
@@ -88,7 +95,15 @@ class ReadinessWait:
         for container in self._inspect_containers():
             self._check_exit(container)
             if _get_health(container) == "unhealthy":
-                self._fail(container, "is unhealthy")
+                self._fail(container, "is unhealthy", LONGER_START_PERIOD)
+
+    def list_workers(self) -> set[str]:
+        """Return the services that were waited for in vain, and have still neither finished nor opened a port."""
+        if not self.notes:
+            return set()
+        noted = [container for container in self._inspect_containers() if _get_service(container) in self.notes]
+        others = [container for container in noted if container["State"]["Status"] != "running" or self._is_listening(container)]
+        return set(map(_get_service, noted)) - set(map(_get_service, others))
 
     def _inspect_containers(self) -> list[Inspection]:
         """Return those that have been started. The others wait for them."""
@@ -168,6 +183,7 @@ class ReadinessWait:
             return ""
         never_ends = any(map(ENDLESS_LOOP.fullmatch, container.get("Args") or ()))  # a client, perhaps with its server's image
         is_worker = never_ends or (is_permanent and not container["Config"].get("ExposedPorts"))
+        is_worker = is_worker or _get_service(container) in self._workers
         patience_s = scale_limit(GRACE_S) if is_worker else self._limit_s or JOB_PATIENCE_S
         if self._measure_age(container) < patience_s:
             return "has neither finished nor opened a port"
@@ -218,17 +234,18 @@ class ReadinessWait:
         container, why = waiting[0]
         self._fail(container, f"{why} after {limit_s:g} s")
 
-    def _fail(self, container: Inspection, problem: str) -> NoReturn:
+    def _fail(self, container: Inspection, problem: str, how_to_wait: str = LONGER_TIMEOUT) -> NoReturn:
+        log = read_log(self._engine, container)  # first, since it finds the secrets that the health check may print
         service = _get_service(container)
         parts = [f"the copy's service {service} {problem}"]
         checks = (container["State"].get("Health") or {}).get("Log")
-        if checks and container["State"]["Running"] and (output := mask(checks[-1]["Output"]).strip()):
+        if checks and container["State"]["Running"] and (output := strip_colours(mask_output(checks[-1]["Output"])).strip()):
             parts.append(f'its health check says: "{output.splitlines()[-1][:200]}"')
-        if last_line := read_last_line(self._engine, container):
-            parts.append(f'its last log line: "{last_line}"')
+        if reason := quote_reason(log):
+            parts.append(reason)
         hints = ["--keep keeps the copy for inspection", f"--without {service} leaves the service out"]
         if container["State"]["Running"]:
-            hints.append("-o ready_timeout=SECONDS waits longer")
+            hints.append(how_to_wait)
         raise SetupError("; ".join(parts), way_out="; ".join([*hints, "note that a copy cannot reach the host or the internet"]))
 
 

@@ -57,9 +57,6 @@ class World:
     def containers(self, **_):
         return [{"Id": name, "State": self.get_state(name).status} for name in self.services]
 
-    def logs(self, *_, **__):
-        return b"last words"
-
     def inspect_container(self, name):
         state = self.get_state(name)
         if state.status == "removing":
@@ -85,6 +82,7 @@ def world(monkeypatch):
         monkeypatch.setattr(module, "time", world)
     monkeypatch.setattr(waiting, "read_listening_ports", lambda _, found: {"": (1,) if world.get_state(found[""]["Id"]).listens else ()})
     monkeypatch.setattr(waiting, "list_processes", lambda _, found: world.get_state(found["Id"]).processes, raising=False)
+    monkeypatch.setattr(waiting, "read_log", lambda *_: ["last words"], raising=False)
     return world
 
 
@@ -165,3 +163,21 @@ def test_a_job_may_be_restarted_after_its_success(world):
 def test_a_worker_is_noted_even_if_its_replica_is_ready(world, limit_s, waited_s):
     assert "worker" in world.wait(limit_s, worker_1=lambda _: State(), worker_2=lambda _: DONE)
     assert world.now == waited_s
+
+
+def test_a_later_copy_does_not_wait_for_what_has_proved_to_be_a_worker(world):
+    world.services = {"worker": lambda _: State(), "job": change(State(), 70, DONE), "db": change(State(), 70, SERVING)}
+    first = waiting.ReadinessWait(world, "sb-abcdef", print)
+    first.wait()
+    world.now = 100
+    assert first.list_workers() == {"worker"}
+    world.now, world.services = 0, {"worker": lambda _: State()}
+    waiting.ReadinessWait(world, "sb-abcdef", print, workers={"worker"}).wait()
+    assert world.now == waiting.GRACE_S
+
+
+def test_no_longer_timeout_is_offered_after_compose_has_given_up(world):
+    world.services = {"db": lambda _: State(health="unhealthy")}
+    with pytest.raises(SetupError, match="start_period") as raised:
+        waiting.ReadinessWait(world, "sb-abcdef", print).report_failed_service()
+    assert "ready_timeout" not in raised.value.way_out

@@ -1,0 +1,130 @@
+"""Quotes and stores the logs of a copy that failed before any run could record them."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import os
+import re
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from splitbrain.checkers.crash_lines import find_crash_line
+from splitbrain.harness.clusters.docker.attach import NUMBER, PROJECT, SERVICE
+from splitbrain.harness.clusters.docker.container_files import open_files
+from splitbrain.harness.clusters.docker.container_settings import Inspection, describe_container, register_container_secrets
+from splitbrain.harness.clusters.docker.copies.disks import is_placeholder
+from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.logs import probe
+from splitbrain.harness.clusters.docker.logs.files import MAX_FETCHED_BYTES, list_named_logs
+from splitbrain.harness.clusters.docker.logs.output import LoggedStream
+from splitbrain.harness.clusters.docker.logs.writer import LogWriter
+from splitbrain.harness.clusters.docker.watch import DOCKER_ERRORS
+from splitbrain.harness.core.errors import SetupError, SplitbrainError, summarize_error
+from splitbrain.harness.core.protocols.copies import Copy
+from splitbrain.harness.core.util.formatting import shorten
+
+SERVICE_LOG = "service.log"
+MAX_SEARCHED_LINES, MAX_ERROR_DISTANCE, MAX_QUOTED_CHARS, MAX_CHANGED_FILES = 300, 10, 300, 20
+ERROR = re.compile(r"(?i:\b(?:error|emerg|failed|cannot|can't|could not|denied)\b)|\wError\b")
+NO_REASON = re.compile(r"(?i:\b(?:warn|warning|note|info)\b)|\bAborting$")
+
+
+def read_log(engine: Engine, container: Inspection) -> list[str]:
+    """Return the end of what a container has printed and logged to files, without secrets and colours."""
+    register_container_secrets(engine, [container["Id"]])
+    with tempfile.TemporaryDirectory() as folder:
+        return _write_log(engine, container, Path(folder, SERVICE_LOG)).list_lines(0.0, math.inf)
+
+
+def quote_reason(log: Sequence[str]) -> str:
+    """Return a clause with a failed service's last line, and the earlier one that has the reason. It is "" for an empty log."""
+    lines = [line for line in log if line.strip()][-MAX_SEARCHED_LINES:]
+    if not lines:
+        return ""
+    ending = f"its last log line: {_quote(lines[-1])}"
+    if crash := find_crash_line(lines):
+        reason = crash.quote
+    else:
+        reason = next((line for line in lines[-MAX_ERROR_DISTANCE:] if ERROR.search(line) and not NO_REASON.search(line)), "")
+    is_quoted = " ".join(reason.split()) in ending
+    return ending if is_quoted else f"it logged {_quote(reason)}; {ending}"
+
+
+def _quote(line: str) -> str:
+    return f'"{shorten(" ".join(line.split()), MAX_QUOTED_CHARS)}"'
+
+
+@contextlib.contextmanager
+def store_logs_on_failure(engine: Engine, copy: Copy, store: Path) -> Iterator[None]:
+    """If the block raises SetupError, store the logs of all the copy's containers, and let the error say where."""
+    try:
+        yield
+    except SetupError as error:
+        folder = store / f"{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}-failed-start-{copy.id}"
+        try:
+            outcome = _store_logs(engine, copy, folder, error)
+        except (*DOCKER_ERRORS, SplitbrainError) as failure:  # it must not replace the first error
+            outcome = f"the services' logs could not be stored: {summarize_error(failure)}"
+        error.left = "; ".join(filter(None, [error.left, outcome]))
+        raise
+
+
+def register_copy_secrets(engine: Engine, copy: Copy) -> None:
+    """Mask the secrets that only the copy's images and mounted files have."""
+    register_container_secrets(engine, _list_started(engine, copy))
+
+
+def _list_started(engine: Engine, copy: Copy) -> list[str]:
+    listed = engine.api.containers(all=True, filters={"label": [f"{PROJECT}={copy.project}"]})
+    return [each["Id"] for each in listed if each["State"] != "created" and not is_placeholder(each)]
+
+
+def _store_logs(engine: Engine, copy: Copy, folder: Path, error: SetupError) -> str:
+    """Return a clause that says where they are, or "" if no container has started."""
+    started = _list_started(engine, copy)
+    if not started:
+        return ""
+    register_container_secrets(engine, started)
+    for container in map(engine.api.inspect_container, started):
+        labels = container["Config"]["Labels"]
+        name = f"{labels.get(SERVICE, 'hook')}-{labels.get(NUMBER, container['Id'][:12])}"
+        _write_log(engine, container, folder / "logs" / name / SERVICE_LOG)
+    (folder / "error.txt").write_text(f"{error}\n", errors="backslashreplace")
+    return f"the services' logs are in {os.path.relpath(folder / 'logs')}"
+
+
+def _write_log(engine: Engine, container: Inspection, path: Path) -> LogWriter:
+    """Write the container's output, and then its log files."""
+    writer = LogWriter(path)
+    LoggedStream(engine, container["Id"], container["Config"]["Tty"], writer, 0.0).copy(follow=False)
+    with contextlib.suppress(*DOCKER_ERRORS):  # the output is worth having without them
+        for name, data in _read_log_files(engine, container).items():
+            writer.write(data.splitlines(), time.time(), name)
+    return writer
+
+
+def _read_log_files(engine: Engine, container: Inspection) -> dict[str, bytes]:
+    named = list_named_logs(engine, container)
+    changed = [change["Path"] for change in engine.api.diff(container["Id"]) or () if probe.is_log_path(change["Path"])]
+    contents = {}
+    for place in dict.fromkeys([*_list_places_in_volumes(container), *changed[:MAX_CHANGED_FILES], *named]):
+        for path, file in open_files(engine, container["Id"], place, MAX_FETCHED_BYTES):
+            is_log = path in named or probe.is_log_path(path)
+            if is_log and probe.has_messages(path, file.read(probe.HEAD_BYTES), named):
+                contents[path], _ = probe.read_new_lines(file, probe.Position(), is_final=True)
+    return contents
+
+
+def _list_places_in_volumes(container: Inspection) -> Iterator[str]:
+    """Yield where volumes usually have logs. The Engine does not list the changes in a volume."""
+    folders = [mount["Destination"] for mount in container.get("Mounts") or () if mount.get("RW")]
+    if data := describe_container(container).variables.get("PGDATA"):
+        folders.append(data)
+    for folder in folders:
+        if re.search(r"/logs?(/|$)", folder):
+            yield folder
+        else:
+            yield from (f"{folder}/log", f"{folder}/logs", f"{folder}/{container['Config']['Hostname']}.err")
