@@ -63,7 +63,8 @@ def iter_masked_blocks(path: Path) -> Iterator[bytes]:
 def mask_files(folder: Path) -> None:
     """Remove secrets from the logs and other files that nodes, libraries and the user's code left in a run folder."""
     for path in list_regular_files(folder):
-        if path.parent == folder and path.name in MASKED_WHEN_WRITTEN:
+        is_in_run = path.parent == folder or path.with_name("plan.toml").exists()  # a run may consist of others
+        if is_in_run and path.name in MASKED_WHEN_WRITTEN:
             continue
         with contextlib.suppress(OSError):  # a full disk must not cost the verdict
             with path.open("rb") as file:
