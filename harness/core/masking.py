@@ -33,7 +33,7 @@ COMMON_WORDS = frozenset({
     "rabbit", "rabbitmq", "minio", "docker", "java", "python", "splitbrain", "database", "data", "system", "server", "client", "cluster",
     "node", "service", "connection", "process", "primary", "master", "leader", "replica", "slave", "standby", "replication", "snapshot",
     "read", "write", "start", "stop", "kill", "error", "fatal", "panic", "fault", "failed", "signal", "crash", "main", "code", "memory",
-    "administrator", "authentication",
+    "administrator", "authentication", "role", "send", "receive", "connect", "streaming", "frontend", "backend", "protocol", "worker",
 })  # fmt: skip
 
 _KEYWORD = r"(?i:password|passwd|pwd|secret|token|api_?key)=(?!env:)"
@@ -53,7 +53,7 @@ _IN_OPTION = (  # an option's value has no surrounding text, so its password may
     re.compile(r"((?:^|[;\s])[\w-]{0,20}(?i:password|passwd)(?:=| = ?)(?!env:))('[^']*'|[^\s;]+)"),  # password=... among other settings
 )
 _NOT_A_PASSWORD = re.compile(r"\$\$?(?:\{\w+\}|[A-Z_]+)|" + re.escape(MASK_IN_COMMAND))
-_JSON_STRING = re.compile(r'"(?:[^"\\\n]|\\.)*+"')
+_JSON_STRING = re.compile(r'"(?:[^"\\\n]|\\.)*+"?')
 _WORD_START = r"(?:(?<![\w-])|(?<=\W-p))"  # MySQL's option has no space before its password
 _ORDINARY = re.compile(r".{,5}|[a-z_-]{,11}|[A-Z_]{,11}|[\d.]+")  # a short secret, a word or a number; any other secret is distinctive
 _NAME = re.compile(r'[^\s=@"]*')  # a key, an address or another name, as opposed to a sentence

@@ -61,7 +61,12 @@ def register_settings(services: Iterable[Settings]) -> None:
 
 def find_secrets(settings: Settings) -> set[str]:
     """Return the secrets among a service's settings."""
-    return {value for value in _list_candidates(settings) if len(value) >= MIN_SECRET_LENGTH and not is_harmless(value)}
+    return {value for value in _list_candidates(settings) if len(value) >= MIN_SECRET_LENGTH and _may_be_secret(value)}
+
+
+def _may_be_secret(value: str) -> bool:
+    only_looks_like_variable = re.match(r"\$+[a-z]", value) is not None  # those of scripts are no candidates
+    return only_looks_like_variable or not is_harmless(value)
 
 
 def _list_candidates(settings: Settings) -> Iterator[str]:

@@ -93,7 +93,8 @@ class MergedLog:
     def _describe_sources(self) -> Iterator[str]:
         if missing := [node for node in self._nodes if node not in self._files]:
             yield self._scene.show_nodes(f"the run folder has no log of {', '.join(missing)} (symbolic links are not followed)")
-        if silent := [self.names[node] for node, path in self._files.items() if not path.stat().st_size]:
+        containers = [node for node in self._files if node in self._scene.results.names]
+        if silent := [self.names[node] for node in containers if not self._files[node].stat().st_size]:
             yield f"{', '.join(silent)} printed nothing during the run; log files are collected only from a copy of a Compose file"
         if renamed := [f"{name} in logs/{node}" for node, name in self.names.items() if name != node]:
             yield f"the nodes' own logs: {', '.join(renamed)}"

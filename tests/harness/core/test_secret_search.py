@@ -78,6 +78,10 @@ def test_harmless_settings_stay(setting):
     assert mask_output(setting) == setting
 
 
+def test_a_password_may_begin_with_a_dollar():
+    assert find_secrets(Settings(variables={"PASSWORD": "$ecret"}, commands=[["sh", "-c", "db --password $word"]])) == {"$ecret"}
+
+
 def escape_as_go(text):
     return json.dumps(text).replace("&", r"\u0026")
 

@@ -113,7 +113,8 @@ def test_the_engines_log_is_copied_once_and_its_parts_are_joined(tmp_path):
     "log",
     [
         ['2027-01-02 12:00:00 UTC [1] FATAL:  could not access file "absent": No such file', "LOG:  database system is shut down"],
-        ["[Warning] could not raise a limit", "[ERROR] unknown variable 'absent'", "[ERROR] Aborting", "[System] Shutdown complete"],
+        [f"2027-01-02 12:00:00 0 {line}" for line in ("[ERROR] unknown variable 'absent'", "[ERROR] Aborting", "[Note] Shutdown complete")],
+        ["warning: could not raise a limit", "cannot open absent", "bye"],
         ["Error: Cannot find module 'absent'", "    at Module._load (node:internal/loader:922:27)", "", "Node.js v20.1.0"],
         ["*** FATAL CONFIG FILE ERROR (Redis 7.0.15) ***", "Reading the configuration file, at line 2", ">>> 'absent'", "Bad directive"],
         ["sh: 1: absent: not found"],

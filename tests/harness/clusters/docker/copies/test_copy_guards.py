@@ -81,7 +81,7 @@ def test_the_commands_of_a_schedule_are_checked(monkeypatch):
 def test_a_failed_set_up_ends_the_start(monkeypatch):
     monkeypatch.setattr(lifecycle, "_bring_up", MagicMock())
     with pytest.raises(SetupError, match=COPY.project):
-        lifecycle._start_copy(MagicMock(), MagicMock(), COPY, "echo $COMPOSE_PROJECT_NAME; false", None, print)
+        lifecycle._start_copy(MagicMock(), MagicMock(), COPY, MagicMock(), "echo $COMPOSE_PROJECT_NAME; false", None, print)
 
 
 def test_the_stored_plan_has_no_password(tmp_path):
