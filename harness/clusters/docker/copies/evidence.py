@@ -11,7 +11,6 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from splitbrain.checkers.crash_lines import find_crash_line
 from splitbrain.harness.clusters.docker.attach import NUMBER, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.container_files import open_files
 from splitbrain.harness.clusters.docker.container_settings import Inspection, describe_container, register_container_secrets
@@ -24,6 +23,7 @@ from splitbrain.harness.clusters.docker.logs.writer import LogWriter
 from splitbrain.harness.clusters.docker.watch import DOCKER_ERRORS
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, summarize_error
 from splitbrain.harness.core.protocols.copies import Copy
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.util.formatting import shorten
 
 SERVICE_LOG = "service.log"
@@ -45,9 +45,8 @@ def quote_reason(log: Sequence[str]) -> str:
     if not lines:
         return ""
     ending = f"its last log line: {_quote(lines[-1])}"
-    if crash := find_crash_line(lines):
-        reason = crash.quote
-    else:
+    reason = find("checkers", "unexpected-exit").quote_reason(lines)
+    if not reason:
         reason = next((line for line in lines[-MAX_ERROR_DISTANCE:] if ERROR.search(line) and not NO_REASON.search(line)), "")
     is_quoted = " ".join(reason.split()) in ending
     return ending if is_quoted else f"it logged {_quote(reason)}; {ending}"

@@ -61,6 +61,7 @@ def test_a_failed_start_is_quoted_and_stored(image, tmp_path, monkeypatch):
 
 
 def test_a_run_has_each_start_and_the_log_files_without_secrets(image, tmp_path):
+    (tmp_path / "store").mkdir()
     (tmp_path / "pw.txt").write_text("MadeUp3\n")
     redis = {"image": image, "command": ["sh", "-c", RESTARTS], "restart": "always", "volumes": ["/data"]}
     job = {"image": image, "command": ["true", "--password=MadeUp5"], "environment": VARIABLES, "secrets": ["pw"]}
