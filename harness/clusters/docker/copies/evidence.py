@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-import math
 import os
 import re
-import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -22,21 +20,35 @@ from splitbrain.harness.clusters.docker.logs.output import LoggedStream
 from splitbrain.harness.clusters.docker.logs.writer import LogWriter
 from splitbrain.harness.clusters.docker.watch import DOCKER_ERRORS
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, summarize_error
+from splitbrain.harness.core.masking import mask_output
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.util.colours import strip_colours
 from splitbrain.harness.core.util.formatting import shorten
 
 SERVICE_LOG = "service.log"
 MAX_SEARCHED_LINES, MAX_ERROR_DISTANCE, MAX_QUOTED_CHARS, MAX_CHANGED_FILES = 300, 10, 300, 20
+MAX_QUOTED_FILES = 2
 ERROR = re.compile(r"(?i:\b(?:error|emerg|failed|cannot|can't|could not|denied)\b)|\wError\b")
 NO_REASON = re.compile(r"(?i:\b(?:warn|warning|note|info)\b)|\bAborting$")
 
 
-def read_log(engine: Engine, container: Inspection) -> list[str]:
-    """Return the end of what a container has printed and logged to files, without secrets and colours."""
+def quote_logs(engine: Engine, container: Inspection) -> list[str]:
+    """Return clauses that quote a failed container's output and its log files, without secrets and colours."""
     register_container_secrets(engine, [container["Id"]])
-    with tempfile.TemporaryDirectory() as folder:
-        return _write_log(engine, container, Path(folder, SERVICE_LOG)).list_lines(0.0, math.inf)
+    printed = ""
+    with contextlib.suppress(*DOCKER_ERRORS):
+        printed = quote_reason(_clean_lines(engine.api.logs(container["Id"], tail=MAX_SEARCHED_LINES)))
+    clauses = [printed] if printed else []
+    for path, data in list(_read_log_files(engine, container).items())[:MAX_QUOTED_FILES]:
+        filed = quote_reason(_clean_lines(data))
+        if filed not in ("", printed):
+            clauses.append(f"in {path}, {filed}")
+    return clauses
+
+
+def _clean_lines(data: bytes) -> list[str]:
+    return strip_colours(mask_output(data.decode(errors="replace"))).splitlines()
 
 
 def quote_reason(log: Sequence[str]) -> str:
@@ -95,26 +107,32 @@ def _store_logs(engine: Engine, copy: Copy, folder: Path, error: SetupError) -> 
     return f"the services' logs are in {os.path.relpath(folder / 'logs')}"
 
 
-def _write_log(engine: Engine, container: Inspection, path: Path) -> LogWriter:
+def _write_log(engine: Engine, container: Inspection, path: Path) -> None:
     """Write the container's output, and then its log files."""
     writer = LogWriter(path)
     LoggedStream(engine, container["Id"], container["Config"]["Tty"], writer, 0.0).copy(follow=False)
-    with contextlib.suppress(*DOCKER_ERRORS):  # the output is worth having without them
-        for name, data in _read_log_files(engine, container).items():
-            writer.write(data.splitlines(), time.time(), name)
-    return writer
+    for name, data in _read_log_files(engine, container).items():
+        writer.write(data.splitlines(), time.time(), name)
 
 
 def _read_log_files(engine: Engine, container: Inspection) -> dict[str, bytes]:
-    named = list_named_logs(engine, container)
-    changed = [change["Path"] for change in engine.api.diff(container["Id"]) or () if probe.is_log_path(change["Path"])]
+    """Return path -> the end of each log file that is not empty, the likeliest first."""
     contents = {}
-    for place in dict.fromkeys([*_list_places_in_volumes(container), *changed[:MAX_CHANGED_FILES], *named]):
-        for path, file in open_files(engine, container["Id"], place, MAX_FETCHED_BYTES):
-            is_log = path in named or probe.is_log_path(path)
-            if is_log and probe.has_messages(path, file.read(probe.HEAD_BYTES), named):
-                contents[path], _ = probe.read_new_lines(file, probe.Position(), is_final=True)
-    return contents
+    with contextlib.suppress(*DOCKER_ERRORS):  # the output is worth having without them
+        named = list_named_logs(engine, container)
+        for place in dict.fromkeys([*named, *_list_places_in_volumes(container), *_list_other_places(engine, container)]):
+            for path, file in open_files(engine, container["Id"], place, MAX_FETCHED_BYTES):
+                is_log = path in named or probe.is_log_path(path)
+                if is_log and probe.has_messages(path, file.read(probe.HEAD_BYTES), named):
+                    contents[path], _ = probe.read_new_lines(file, probe.Position(), is_final=True)
+    return {path: data for path, data in contents.items() if data}
+
+
+def _list_other_places(engine: Engine, container: Inspection) -> list[str]:
+    if not container["State"]["ExitCode"]:  # listing a container's changes takes seconds
+        return ["/var/log"]
+    changed = [change["Path"] for change in engine.api.diff(container["Id"]) or ()]
+    return list(filter(probe.is_log_path, changed))[:MAX_CHANGED_FILES]
 
 
 def _list_places_in_volumes(container: Inspection) -> Iterator[str]:

@@ -21,7 +21,7 @@ from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker.attach import ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.copies.disks import is_placeholder
-from splitbrain.harness.clusters.docker.copies.evidence import quote_reason, read_log
+from splitbrain.harness.clusters.docker.copies.evidence import quote_logs
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import list_processes, read_listening_ports
 from splitbrain.harness.core.errors import SetupError
@@ -235,14 +235,13 @@ class ReadinessWait:
         self._fail(container, f"{why} after {limit_s:g} s")
 
     def _fail(self, container: Inspection, problem: str, how_to_wait: str = LONGER_TIMEOUT) -> NoReturn:
-        log = read_log(self._engine, container)  # first, since it finds the secrets that the health check may print
+        quotes = quote_logs(self._engine, container)  # first, since it finds the secrets that the health check may print
         service = _get_service(container)
         parts = [f"the copy's service {service} {problem}"]
         checks = (container["State"].get("Health") or {}).get("Log")
         if checks and container["State"]["Running"] and (output := strip_colours(mask_output(checks[-1]["Output"])).strip()):
             parts.append(f'its health check says: "{output.splitlines()[-1][:200]}"')
-        if reason := quote_reason(log):
-            parts.append(reason)
+        parts += quotes
         hints = ["--keep keeps the copy for inspection", f"--without {service} leaves the service out"]
         if container["State"]["Running"]:
             hints.append(how_to_wait)

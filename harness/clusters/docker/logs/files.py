@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from docker.errors import NotFound
+
 from splitbrain.harness.clusters.docker.container_files import open_files
 from splitbrain.harness.clusters.docker.container_settings import Inspection, read_settings
 from splitbrain.harness.clusters.docker.engine import RUN, Engine
@@ -45,7 +46,9 @@ def list_named_logs(engine: Engine, inspection: Inspection) -> list[str]:
     names = {match[1] or match[2] for line in lines for match in _NAMED_FILE.finditer(line)}
     # A relative name usually refers to the data folder.
     folders = [inspection["Config"].get("WorkingDir") or "/", *(mount["Destination"] for mount in inspection.get("Mounts") or ())]
-    return sorted({posixpath.normpath(posixpath.join(folder, name)) for name in names if not _NO_FILE.fullmatch(name) for folder in folders})
+    return sorted(
+        {posixpath.normpath(posixpath.join(folder, name)) for name in names if not _NO_FILE.fullmatch(name) for folder in folders}
+    )
 
 
 @dataclass
@@ -93,7 +96,9 @@ class LogFiles:
         if files is None or files.finished_start == snapshot.started:
             return
         with files.lock, contextlib.suppress(*DOCKER_ERRORS):
-            for path in sorted(files.positions):
+            # Each file delays the next start, and images have empty ones that nothing writes to.
+            used = [path for path, position in files.positions.items() if position.offset or path in files.named]
+            for path in used:
                 for _, file in open_files(self._engine, snapshot.container, path, MAX_FETCHED_BYTES):
                     data, files.positions[path] = probe.read_new_lines(file, files.positions[path], is_final=not snapshot.pid)
                     self._writer(node).write(data.splitlines(), ended_at, path)

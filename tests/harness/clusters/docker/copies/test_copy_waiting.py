@@ -82,7 +82,7 @@ def world(monkeypatch):
         monkeypatch.setattr(module, "time", world)
     monkeypatch.setattr(waiting, "read_listening_ports", lambda _, found: {"": (1,) if world.get_state(found[""]["Id"]).listens else ()})
     monkeypatch.setattr(waiting, "list_processes", lambda _, found: world.get_state(found["Id"]).processes, raising=False)
-    monkeypatch.setattr(waiting, "read_log", lambda *_: ["last words"], raising=False)
+    monkeypatch.setattr(waiting, "quote_logs", lambda *_: ["last words"], raising=False)
     return world
 
 
