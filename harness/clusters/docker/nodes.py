@@ -327,15 +327,15 @@ class NodeContainers:
         self._refresh(name)  # another container may get its address now
         if not expected and not self._closing:
             self._finish_log_files(name)
-            lines = self._logs[name].read_last_lines(*self._find_lifetime(name), scale_limit(LAST_OUTPUT_TIMEOUT_S))
+            lines = self._logs[name].read_last_lines(*self.find_lifetime(name), scale_limit(LAST_OUTPUT_TIMEOUT_S))
             self._on_exit(name, code, " | ".join(lines)[-400:])
 
     def _finish_log_files(self, name: str) -> None:
         """Read the files of a node that has ended. That mounts its disks, so after the run's own faults it must wait for the start."""
         if self._log_files is not None:
-            self._log_files.read_rest(name, self._find_lifetime(name)[1])
+            self._log_files.read_rest(name, self.find_lifetime(name)[1])
 
-    def _find_lifetime(self, name: str) -> tuple[float, float]:
+    def find_lifetime(self, name: str) -> tuple[float, float]:
         """Return the times of the node's last two exits, on our clock. The event of a start comes only after its first output."""
         exits = [at - self._engine.clock_ahead_s for at in self._exits.exit_times[name][-2:]]
         before = exits[0] if len(exits) == 2 else 0.0

@@ -11,7 +11,7 @@ import secrets
 import socket
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -35,6 +35,8 @@ _NAMED_FILE = re.compile(
     r"|(?:>|\bpath:|--log[ =]| -l) *([\w./-]+\.(?:log|err|out))\b",
     re.IGNORECASE,
 )
+_MINUTE_AND_SECOND = re.compile(rb"\d:(\d\d):(\d\d(?:\.\d+)?)")
+ZONE_STEP_S = 900  # all time zones differ by multiples of this
 _NO_FILE = re.compile(r"/(dev|proc|sys)/.*|stdout|stderr|default|[./]+")
 
 
@@ -49,6 +51,17 @@ def list_named_logs(engine: Engine, inspection: Inspection) -> list[str]:
     return sorted(
         {posixpath.normpath(posixpath.join(folder, name)) for name in names if not _NO_FILE.fullmatch(name) for folder in folders}
     )
+
+
+def date_late_lines(lines: Iterable[bytes], ended_at: float, now: float, clock_ahead_s: float) -> Iterator[tuple[float, bytes]]:
+    """Give times to lines that were read after an exit. They are that process's, until one's own time shows that the next wrote it."""
+    at = ended_at
+    for line in lines:
+        if stamp := _MINUTE_AND_SECOND.search(line):
+            after_end_s = (int(stamp[1]) * 60 + float(stamp[2]) - clock_ahead_s - ended_at) % ZONE_STEP_S
+            if after_end_s <= min(now - ended_at, ZONE_STEP_S / 2):
+                at = max(at, ended_at + after_end_s)
+        yield at, line
 
 
 @dataclass
@@ -101,7 +114,8 @@ class LogFiles:
             for path in used:
                 for _, file in open_files(self._engine, snapshot.container, path, MAX_FETCHED_BYTES):
                     data, files.positions[path] = probe.read_new_lines(file, files.positions[path], is_final=not snapshot.pid)
-                    self._writer(node).write(data.splitlines(), ended_at, path)
+                    for at, line in date_late_lines(data.splitlines(), ended_at, time.time(), self._engine.clock_ahead_s):
+                        self._writer(node).write([line], at, path)
             if not snapshot.pid:
                 files.finished_start = snapshot.started
 

@@ -9,6 +9,7 @@ import pytest
 
 from splitbrain.harness.clusters.docker.copies.evidence import quote_reason
 from splitbrain.harness.clusters.docker.logs import probe
+from splitbrain.harness.clusters.docker.logs.files import date_late_lines
 from splitbrain.harness.clusters.docker.logs.output import LoggedStream
 from splitbrain.harness.clusters.docker.logs.writer import LogWriter
 from splitbrain.harness.core.masking import register_secrets
@@ -79,6 +80,11 @@ def test_data_and_links_are_not_read(container, tmp_path):
     (container.root / "data/link.log").symlink_to(tmp_path / "named")
     os.mkfifo(container.root / "data/pipe.log")
     assert container.read() == []
+
+
+def test_the_next_process_is_told_from_the_last_in_any_time_zone():
+    lines = [b"05:31:39.900 panic", b"its trace", b"05:31:41.500 starting", b"its banner"]
+    assert [at for at, _ in date_late_lines(lines, 100.0, 103.0, 0.0)] == [100.0, 100.0, 101.5, 101.5]
 
 
 def test_the_end_of_a_flood_is_kept():
