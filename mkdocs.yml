@@ -210,6 +210,7 @@ nav:
       - evidence/kubernetes.md
       - evidence/benchmarks.md
       - evidence/search.md
+      - evidence/assessment.md
       - evidence/copies.md
       - evidence/causes.md
       - evidence/waits.md

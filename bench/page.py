@@ -16,6 +16,7 @@ import reported_page
 import scope_pages
 import series_pages
 import waits
+from assessment_page import format_assessed_examples, format_assessed_projects
 from evidence_blocks import (
     Row,
     add_up,
@@ -320,6 +321,7 @@ def format_evidence() -> dict[str, list[str]]:
         power_pages.format_power, power_pages.format_power_misses, power_pages.format_controls, power_pages.format_hunt_untuned,
         reported_page.format_reported, scope_pages.format_recording_scopes, scope_pages.format_accepted,
         scope_pages.format_complete_runs, waits.format_waits, format_stacks, format_public_projects,
+        format_assessed_projects, format_assessed_examples,
     )  # fmt: skip
     return {make.__name__.removeprefix("format_"): list(wrap_paragraphs(make())) for make in makers}
 

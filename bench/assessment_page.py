@@ -1,0 +1,83 @@
+"""Generates the blocks of docs/evidence/assessment.md from the figures of bench/assessment.py."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from assessment_cases import FAILURES, NAME, read_cases
+from evidence_blocks import Row, format_range, format_source, format_table, read_rows
+
+COMMAND = f"./dev bench {NAME} --folder=FOLDER"
+
+
+def _read_runs(name: str) -> list[Row]:
+    return [run for run in read_rows(NAME) if run["case"].split()[0] == name]
+
+
+def format_assessed_projects() -> Iterator[str]:
+    """Yield each public project's first and latest result."""
+    projects = {name: case for name, case in read_cases().items() if case.repository}
+    tried = {name: runs for name in projects if (runs := _read_runs(name))}
+    first, latest = [runs[0] for runs in tried.values()], [runs[-1] for runs in tried.values()]
+    right_at_first, right_now = (sum(run["passed"] for run in runs) for runs in (first, latest))
+    yield (
+        f"The table was right and complete for **{right_at_first} of {len(projects)}** projects at the first try, "
+        f"and for **{right_now}** at the latest. Not run: {len(projects) - len(tried)}."
+    )
+    yield ""
+    lines = []
+    for name, case in projects.items():
+        title = f"{case.repository} (held out)" if case.held_out else case.repository
+        if runs := tried.get(name):
+            lines.append((title, case.layout, _format_result(runs[0]), _format_result(runs[-1]), *_format_measures(runs[-1:])))
+        else:
+            lines.append((title, case.layout, "not run", "not run", *_format_measures([])))
+    yield from format_table("repository on GitHub | layout | first try | latest | last row after | load | probe agrees", lines)
+    if tried:
+        yield from format_source(COMMAND, NAME, first + latest)
+
+
+def format_assessed_examples() -> Iterator[str]:
+    """Yield the times of this repository's own cases, and the outcomes of all their runs."""
+    examples = {name: _read_runs(name) for name, case in read_cases().items() if not case.repository}
+    lines = [(name, _count([_format_result(run) for run in runs]) or "not run", *_format_measures(runs)) for name, runs in examples.items()]
+    yield from format_table("case | results | last row after | load | probe agrees", lines)
+    tried = {name: runs for name, runs in examples.items() if runs}
+    if not tried:
+        return
+    yield ""
+    outcomes = [(name, *(_count_outcomes(runs, failure) for failure in FAILURES)) for name, runs in tried.items()]
+    yield from format_table(" | ".join(["case", *FAILURES]), outcomes)
+    yield from format_source(COMMAND, NAME, [run for runs in tried.values() for run in runs])
+
+
+def _format_result(run: Row) -> str:
+    text = "; ".join(run["misses"]) or "right"
+    if run["interrupted"]:
+        text += " (interrupted)"
+    if run["rows_only"]:
+        text += " (rows only)"
+    return text
+
+
+def _format_measures(runs: Sequence[Row]) -> tuple[str, str, str]:
+    comparisons = [agrees for run in runs for row in run["rows"] for agrees in row["agrees"].values()]
+    probed = f"{sum(comparisons)} of {len(comparisons)} figures" if comparisons else "-"
+    return format_range((run["table_s"] for run in runs), " s"), format_range((run["load"] for run in runs), digits=1), probed
+
+
+def _count_outcomes(runs: Sequence[Row], failure: str) -> str:
+    return _count([_name_outcome(row) for run in runs for row in run["rows"] if row["failure"] == failure]) or "-"
+
+
+def _name_outcome(row: Row) -> str:
+    if row["valid"] == "unknown":
+        return "unknown"
+    if not row["valid"]:
+        return f"invalid ({', '.join(row['findings'])})"
+    return "valid, with a named risk" if row["names_risk"] else "valid"
+
+
+def _count(texts: Sequence[str]) -> str:
+    return "; ".join(f"{count} of {len(texts)}: {text}" for text, count in Counter(texts).items())
