@@ -13,7 +13,7 @@ from splitbrain.checkers.crash_lines import MAX_TRACE_LINES, CrashLine, find_cra
 from splitbrain.checkers.crash_rulings import FINDINGS, Ruling, rule_on_ends
 from splitbrain.checkers.crash_scene import CrashScene
 from splitbrain.checkers.crash_signs import Death, Sign
-from splitbrain.checkers.process_ends import BURST_NS, MAX_AGE_NS, RECENT_NS, ProcessEnd, list_process_ends, read_signs
+from splitbrain.checkers.process_ends import BURST_NS, CRASH, MAX_AGE_NS, RECENT_NS, ProcessEnd, list_process_ends, read_signs
 from splitbrain.harness.check.dead_answers import EXIT_EVENTS
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.masking import mask
@@ -78,7 +78,7 @@ class CrashEvidence:
             return Crash(event, *self._explain_signs(end), is_inside=True)
         if end.death is Death.KILLED:  # it got no chance to say anything, so it had survived whatever it logged
             return Crash(event)
-        lines = self._read_lines(end, end.time - MAX_AGE_NS, end.event["time"] + LOG_DELAY_NS)
+        lines = self._read_lines(end, end.time - MAX_AGE_NS, end.output_end + LOG_DELAY_NS)
         first_recent = bisect_left(lines, end.time - RECENT_NS, key=lambda line: line.time)
         reason = find_crash_line([line.text for line in lines], first_recent)
         return Crash(event) if reason is None else Crash(event, reason, lines[reason.position])
@@ -106,11 +106,13 @@ class CrashEvidence:
         """Node -> the times at which the output of one process is over."""
         boundaries = defaultdict(list)
         for event in self.scene.events:
-            if event.get("event") in EXIT_EVENTS:
+            if event.get("event") in EXIT_EVENTS and event["event"] != CRASH:
                 boundaries[str(event.get("node"))].append(event["time"] + LOG_DELAY_NS)
         for end, _ in self._rulings:
-            if end.signs and end.death is not Death.POSSIBLE:
-                boundaries[end.node].append(end.signs[-1].line.time + 1)
+            if not end.signs:
+                boundaries[end.node].append(end.output_end + LOG_DELAY_NS)
+            elif end.death is not Death.POSSIBLE:
+                boundaries[end.node].append(end.output_end + 1)
         for node in {end.node for end, _ in self._rulings}:
             boundaries[node] += [fault.certain[0] for fault in self.scene.list_endings(node) if fault.in_place]
             boundaries[node].sort()

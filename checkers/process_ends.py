@@ -26,10 +26,14 @@ Interference = Callable[[str, int, int], bool]  # whether a fault that may end a
 
 
 class ProcessEnd(NamedTuple):
-    """An exit with its `event`, or a crash inside a surviving node with its `signs`. `time` is when the process ended."""
+    """An exit with its `event`, or a crash inside a surviving node with its `signs`.
+
+    `time` is when the process ended, and `output_end` when its output did.
+    """
 
     node: str
     time: int
+    output_end: int
     event: Event
     signs: Sequence[Sign] = ()
 
@@ -71,21 +75,23 @@ def _list_tested_nodes(events: Sequence[Event]) -> list[str]:
 def list_process_ends(events: Sequence[Event], signs: Mapping[str, Sequence[Sign]], has_interfered: Interference) -> list[ProcessEnd]:
     """Return the ends in order of time. A crash that is both logged and followed by an exit is listed once, as the exit."""
     start = next((event for event in events if event.get("event") == "start"), {})
-    exits = [
-        ProcessEnd(str(event.get("node")), _date_exit(event, start), event)
-        for event in events
-        if event.get("event") in (CRASH, "exit-by-others")
-    ]
+    exits = [_read_exit(event, start) for event in events if event.get("event") in (CRASH, "exit-by-others")]
     ends = [end for end in exits if end.event["event"] == CRASH]
     for node, node_signs in signs.items():
         groups = _drop_exited(_group_signs(node_signs), [end for end in exits if end.node == node], has_interfered)
-        ends += [ProcessEnd(node, group[0].line.time, {}, group) for group in groups]
+        ends += [ProcessEnd(node, group[0].line.time, group[-1].line.time, {}, group) for group in groups]
     return sorted(ends, key=lambda end: end.time)
 
 
-def _date_exit(event: Event, start: Event) -> int:
-    """Return when the process ended. On a busy machine, that is long before the exit is reported."""
-    ended, started = event.get("ended_wall_ns"), start.get("wall_ns")
+def _read_exit(event: Event, start: Event) -> ProcessEnd:
+    """On a busy machine, an exit is reported long after it happened. By then, a restart policy may have started the next process."""
+    output_end = _read_time(event, "closed_wall_ns", start) if event.get("restarts") else event["time"]
+    return ProcessEnd(str(event.get("node")), _read_time(event, "ended_wall_ns", start), output_end, event)
+
+
+def _read_time(event: Event, field: str, start: Event) -> int:
+    """Return a Unix time of an exit on the run's clock, or the event's own time if it has none."""
+    ended, started = event.get(field), start.get("wall_ns")
     if not isinstance(ended, int) or not isinstance(started, int) or ended < started:
         return int(event["time"])
     return int(min(event["time"], start["time"] + ended - started))
@@ -131,9 +137,9 @@ def _drop_exited(groups: Sequence[list[Sign]], exits: Iterable[ProcessEnd], has_
     """Leave out the crash that led to each exit."""
     exited = set()
     for end in exits:
-        index = bisect_right(groups, end.event["time"], key=lambda group: group[0].line.time) - 1
+        index = bisect_right(groups, end.output_end, key=lambda group: group[0].line.time) - 1
         if index >= 0 and index not in exited and _leads_to(groups[index][-1], end, has_interfered):
             exited.add(index)
-        elif index + 1 < len(groups) and groups[index + 1][0].line.time - end.event["time"] <= BURST_NS:  # its lines came late
+        elif index + 1 < len(groups) and groups[index + 1][0].line.time - end.output_end <= BURST_NS:  # its lines came late
             exited.add(index + 1)
     return [group for index, group in enumerate(groups) if index not in exited]

@@ -225,3 +225,10 @@ def test_a_restarting_application_does_not_stop_a_run_in_progress(run, check):
 def test_a_restart_policy_does_not_excuse_a_database(run, check):
     run.inject("kill", 5, 8, nodes=["n2"]).emit(6, "unexpected-exit", node="n1", code=1, restarts=True).add_call(9, 9, 0, "add", 1, "n1")
     assert summarize(check()) == FOUND
+
+
+def test_exits_that_are_reported_together_keep_their_own_reasons(run, check):
+    for code, ended_at in ((0, 6), (2, 8)):
+        run.emit(10, "unexpected-exit", node="n1", code=code, restarts=True, ended_wall_ns=to_ns(ended_at), closed_wall_ns=to_ns(ended_at))
+    anomalies = check((7.9, OUTPUT["go-vote"])).anomalies
+    assert [(each.witness["code"], "line" in each.witness) for each in anomalies] == [(0, False), (2, True)]

@@ -79,16 +79,23 @@ def classify_exit(
     return ExitEvent("unexpected-exit", f"{node.name} exited unexpectedly with code {code}{last_output}")
 
 
-def inspect_exit(engine: Engine, container: str) -> dict[str, int | bool]:
-    """Return the fields of an exit's event that say when the container ended, and whether its restart policy starts it again."""
+def inspect_exit(engine: Engine, container: str, closed_s: float) -> dict[str, int | bool]:
+    """Return the fields of an exit's event that say when the container ended, and whether its restart policy starts it again.
+
+    `closed_s` is the Unix time of the Engine's event, which follows the last output. The container may have ended once more since then.
+    """
     try:
         inspection = engine.api.inspect_container(container)
         state = inspection["State"]
-        ended_s = engine.to_local_time(state.get("FinishedAt"))
+        ended_s = min(closed_s, engine.to_local_time(state.get("FinishedAt")))
     except (APIError, requests.RequestException):
         return {}
     has_restarted = state.get("Running") and inspection.get("RestartCount")  # any other start resets the count
-    return {"ended_wall_ns": round(ended_s * 1e9), "restarts": bool(state.get("Restarting") or has_restarted)}
+    return {
+        "ended_wall_ns": round(ended_s * 1e9),
+        "closed_wall_ns": round(closed_s * 1e9),
+        "restarts": bool(state.get("Restarting") or has_restarted),
+    }
 
 
 def _is_finished_job(engine: Engine, name: str) -> bool:

@@ -121,7 +121,8 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
             self._connected_engine, self._other_runs, self._node(node), code, last_output, unused, bool(self.spec.target.ports)
         )
         self.finished |= {node} if exit_event.finished else set()
-        ending = inspect_exit(self._connected_engine, self._containers.container(self._node(node)))
+        _, closed_s = self._containers.find_lifetime(node)
+        ending = inspect_exit(self._connected_engine, self._containers.container(self._node(node)), closed_s)
         self._exit_reports.report(exit_event.kind, {"node": node, "code": code, "says": exit_event.says, **ending})
 
     def _emit_exit(self, kind: str, fields: Mapping[str, Any]) -> None:
