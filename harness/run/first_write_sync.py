@@ -27,8 +27,8 @@ class FirstWriteSync:
         if op.is_client and op.type == OK and op.f not in self._read_only and not is_read_only_txn(op.value):
             self._has_written.set()
 
-    async def watch(self, sync: Callable[[], Awaitable[None]], healthy_s: float) -> None:
-        """Sync after the first write, unless the faults have begun by then."""
+    async def watch(self, sync: Callable[[], Awaitable[None]], healthy_s: float, wake: Callable[[], None]) -> None:
+        """Sync after the first write, unless the faults have begun by then. `wake` makes the interpreter ask for ops again."""
         try:
             await asyncio.wait_for(self._has_written.wait(), healthy_s - DRAIN_S)
         except TimeoutError:
@@ -39,6 +39,7 @@ class FirstWriteSync:
             await sync()
         finally:
             self.is_holding = False
+            wake()  # no request is in flight whose completion would do that
 
 
 class HeldLoad(Generator):

@@ -237,7 +237,7 @@ class LoadDriver:
         if self._may_probe():
             watchers.append(asyncio.create_task(self.health.watch(self._report_broken_node, self._end_faults)))
         if self.may_cut_power:
-            watchers.append(asyncio.create_task(self.first_write.watch(self._settle_disks, self.plan.healthy)))
+            watchers.append(asyncio.create_task(self.first_write.watch(self._settle_disks, self.plan.healthy, interpreter.wake.set)))
         watchers.append(asyncio.create_task(self.early_end.announce_crashes()))
         watchers.append(asyncio.create_task(watch_stalls(self.events)))
         if self.plan.compose_files:

@@ -177,3 +177,4 @@ def test_a_late_power_cut_loses_only_recent_writes(tmp_path):
     results = run(tmp_path, *QUICK, "--schedule", "late.toml", "--time-limit", "55", "--max-loss", "40s")
     assert results["valid"] is True
     assert results["at_end"][0]["on_no_node"] > 0
+    assert results["at_end"][0]["acknowledged"] > 1500  # the load ran from the start, so there were old writes to keep
