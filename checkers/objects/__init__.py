@@ -40,7 +40,7 @@ def _choose_txn_model(history: History, expected: str) -> str:
     from splitbrain.checkers.transactions.session_models import list_prohibited_types
 
     level = model_named(expected)
-    if level == "strict-serializable" or not list_prohibited_types(level):
+    if level in ("strict-serializable", "linearizable") or not list_prohibited_types(level):
         return ""
     txns = (split_keyed_txn(op.value) for op in history.ops if op.is_client and op.type == INVOKE)
     mops = [[f, txn.key, key, value] for txn in txns if txn is not None for f, key, value in txn.mops if f != "r"]

@@ -27,7 +27,7 @@ IMPOSSIBLE_READS = frozenset({"garbage-read", "G1a", "duplicate-elements"})
 
 def list_prohibited_types(model: str) -> frozenset[str]:
     """Return the anomalies of transactions that violate a model, which may be any in the table."""
-    if model == SEQUENTIAL:
+    if model in (SEQUENTIAL, "linearizable"):
         return prohibited(SESSION_SERIALIZABLE)
     if model == CAUSAL:
         missed_causes = {type_ for type_, meaning in load_model_table().meaning.items() if CAUSAL_VIOLATION in meaning}

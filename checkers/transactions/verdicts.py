@@ -12,7 +12,14 @@ from typing import Any, Protocol, TypeVar
 
 from splitbrain.checkers.models import ruled_out, strongest, weakest
 from splitbrain.checkers.transactions.cycles import CYCLE_TYPES, Cycle
-from splitbrain.checkers.transactions.session_models import SUFFICIENT_LEVELS, is_established, list_prohibited_types, list_violated_with
+from splitbrain.checkers.transactions.session_models import (
+    MICRO_OP_MODELS,
+    SEQUENTIAL,
+    SUFFICIENT_LEVELS,
+    is_established,
+    list_prohibited_types,
+    list_violated_with,
+)
 from splitbrain.checkers.transactions.txns import Txn
 from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, Anomaly, Reason, Verdict
 
@@ -74,6 +81,7 @@ def build_verdict(
         reasons = [Reason("model-not-decided", reason)]
     elif counts and valid:
         reasons = [Reason(ALLOWED_ANOMALIES, f"{expected} allows what was found", ", ".join(tolerated_types))]
+    violated_models -= {SEQUENTIAL, *MICRO_OP_MODELS}  # they are checked only on request, and `not` does not depend on that
     weakest_violated = weakest(violated_models)
     return Verdict(
         valid,
