@@ -59,7 +59,7 @@ RUN_METHODS = {
     "periodic": "--schedule bench/schedules/periodic.toml --time-limit 30",
 }
 UNSAFE_CASES = {
-    "redis-sentinel": "--compose bench/projects/redis/docker-compose.yml",
+    "redis-sentinel": "--compose bench/projects/redis/docker-compose.yml --nemesis default",
     "no-fsync": "quorum_store -o fsync=never --nemesis default",
     "small-quorums": "quorum_store -o mode=lww -o read_repair=blocking -o r=1 -o w=1 --nemesis default",
     "sloppy-quorums": "quorum_store --nodes 5 -o mode=lww -o read_repair=blocking -o n=3 -o hints=true -o sloppy=true --nemesis default",

@@ -75,6 +75,7 @@ def judge_assessment(folder: Path, record: AssessmentRecord, parts: Mapping[str,
     results = _combine_parts(folder, ranked, parts)
     _add_side_effects(results, list(parts.values()))
     _join_overloads(results, folder, rows)
+    results.warnings += _list_aftermaths(record, rows)
     results.notes = [*record.notes, *results.notes]
     results.assessment = [row for row in rows if row.failure != EPISODES]
     results.assessed = assessed
@@ -106,6 +107,12 @@ def _list_risks(folder: Path, part: Part, results: Results) -> list[Fix]:
         return []
     named = {fix.action for fix in results.fixes}
     return [risk for risk in list_open_risks(run, part.failure) if risk.action not in named]
+
+
+def _list_aftermaths(record: AssessmentRecord, rows: Sequence[AssessedRow]) -> list[str]:
+    """Return what else went wrong with the invalid rows, such as a system that stayed unhealthy. Other rows say that themselves."""
+    invalid = {row.part for row in rows if row.valid is False}
+    return [part.not_played for part in record.parts if part.not_played and part.folder in invalid]
 
 
 def _explain_absence(part: Part) -> Part:
@@ -142,7 +149,8 @@ def _list_doubts(results: Results, assessed: Assessed, is_interrupted: bool) -> 
         if not lacks_only_time(row):
             yield from (replace(reason, headline=f"{row.failure} in {row.service}: {reason.headline}") for reason in row.reasons)
     yield from (_describe_absence(part) for part in assessed.not_played if part.is_missing)
-    if not results.assessment:
+    # On a running project, the gate may withhold every row, and still leave faults for the episodes.
+    if not results.assessment and not any(row.valid is True for row in assessed.episodes):
         yield Reason(NOT_PLAYED, "no failure was played")
 
 

@@ -55,11 +55,12 @@ SHOW_CURSOR = "\x1b[?25h"
 
 
 class RunEnd(NamedTuple):
-    """How a run ended. `results` is None if there is no verdict."""
+    """How a run ended. `results` is None if there is no verdict. `is_interrupted` is set even if the signal did not decide the code."""
 
     folder: Path
     results: Results | None
     exit_code: int
+    is_interrupted: bool = False
 
     @property
     def error(self) -> str:
@@ -108,7 +109,7 @@ def complete_run(run: Run, in_child: bool = True, meanwhile: Callable[[Path], No
             _report_crash(process_exit, folder, run.quiet)
             _remove_leftovers(run, folder, run_id)
             mask_files(folder)
-        return _check_and_report(run, folder, process_exit)
+        return _check_and_report(run, folder, process_exit)._replace(is_interrupted=process_exit.interrupted)
 
 
 class HistoryRun:

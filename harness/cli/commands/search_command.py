@@ -147,7 +147,8 @@ def _prepare_search(plan_options: Mapping[str, Any], options: SearchOptions) -> 
         announce_series(setup)
         confirm_named_faults(setup, options.yes)
     has_episodes = bool(setup.schedule(setup.nodes or node_names(plan.nodes)).episodes)
-    fits_time_limit = has_episodes and not is_from_plan and "time_limit" not in options.explicit
+    has_stored_limit = is_from_plan and not request.plan.failure  # that of an assessment's row fits only its one fault
+    fits_time_limit = has_episodes and not has_stored_limit and "time_limit" not in options.explicit
     if fits_time_limit:
         plan.time_limit = fit_time_limit(setup.failover_s)
     other_workloads = list_other_workloads(plan) if takes_turns else ()

@@ -9,6 +9,7 @@ import math
 import secrets
 import shutil
 import time
+import traceback
 from functools import partial
 from pathlib import Path
 
@@ -17,17 +18,18 @@ from msgspec.structs import replace
 from splitbrain.harness.check.assessment import judge_assessment
 from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.core import defaults
-from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, SplitbrainError, UsageError
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, SplitbrainError, UsageError, summarize_error
+from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.util.hangup import defer_hangup
-from splitbrain.harness.core.util.interrupts import interrupt_on_sigterm
+from splitbrain.harness.core.util.interrupts import defer_first_interrupt, interrupt_on_sigterm
 from splitbrain.harness.core.util.live_runs import mark_run_as_live
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.assessment.parts import explain_late_omission, explain_omission, set_up_episodes, set_up_row
 from splitbrain.harness.experiments.assessment.services import Service
 from splitbrain.harness.experiments.assessment.stage import Stage, await_health, list_fixed_primaries
 from splitbrain.harness.experiments.assessment.wishes import wants_episodes
-from splitbrain.harness.experiments.single_run import ERROR_FILE, HistoryRun, RunEnd
-from splitbrain.harness.report.assessment.folder import finish_folder
+from splitbrain.harness.experiments.single_run import CRASH_FILE, ERROR_FILE, HistoryRun, RunEnd
+from splitbrain.harness.report.assessment.folder import finish_folder, share_part_files
 from splitbrain.harness.report.assessment.rows import format_progress, get_assessed
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.run.failures import Layout, design_failure
@@ -110,7 +112,12 @@ class Assessment:
             if not self._results:
                 raise
             self._give_up(_summarize(error))
-        with defer_hangup():
+        except Exception as error:  # a bug must not cost the rows so far
+            if not self._results:
+                raise
+            replace_file(self._folder / CRASH_FILE, mask(traceback.format_exc()))
+            self._give_up(mask(f"Splitbrain itself failed: {summarize_error(error)}; please report {CRASH_FILE}"))
+        with defer_hangup(), defer_first_interrupt():
             return self._finish()
 
     def _play_rows(self) -> None:
@@ -148,12 +155,15 @@ class Assessment:
 
     def _play_episodes(self, deadline: float) -> None:
         """Share the remaining time among the services. On a cache, or after an accepted finding, they would only find that again."""
-        if not wants_episodes(self._request) or self._has_found_something() or self._failed_run is not None:
+        if not wants_episodes(self._request) or self._failed_run is not None:
             return
         names = [name for name in self._admitted if not self._stage.services[name].cache]
         for index, name in enumerate(names):
             part = Part(name, EPISODES, "the default episodes", not_played="the rows left no time for them; --nemesis default plays them")
             self._record.parts.append(part)
+            if self._has_found_something():
+                part.not_played = "they follow only if nothing was found; --nemesis default plays them"
+                continue
             share_s = math.floor((deadline - time.monotonic()) / (len(names) - index))
             if share_s < MIN_EPISODES_S:
                 continue
@@ -196,7 +206,7 @@ class Assessment:
         self._warned.update(event["says"] for event in read_events(end.folder / "events.jsonl") if event["event"] == "warning")
         if end.results is not None:
             self._results[part.folder] = end.results
-        if end.exit_code == EXIT_INTERRUPTED:
+        if end.is_interrupted or end.exit_code == EXIT_INTERRUPTED:
             raise KeyboardInterrupt
         if end.results is None:
             self._note_failed_run(part, end)
@@ -242,13 +252,13 @@ class Assessment:
         if self._failed_run is not None and not self._results:
             self._store_record()
             replace_file(self._folder / ERROR_FILE, f"{self._failed_run.error}\n")
+            share_part_files(self._folder, self._failed_run.folder)
             return RunEnd(self._folder, None, self._failed_run.exit_code)
         if failed := [self._results[row.part] for row in self._list_judged_parts() if row.valid is False]:
             from splitbrain.harness.run.overrides.writing import write_override  # it loads Docker's SDK
 
             with isolate_failure("writing fix.yaml", str(self._folder)):
                 self._record.override = write_override(self._folder, self._request.plan, failed, self._request.other_options)
-        self._store_record()
         results = finish_folder(self._folder, self._record, self._results)
         return RunEnd(self._folder, results, EXIT_INTERRUPTED if self._record.interrupted else results.exit_code)
 
@@ -279,6 +289,8 @@ def _find_damage(results: Results, setup: Setup) -> str:
     occasion = setup.plan.failure or "the episodes"
     if results.counts.get("not-recovered") or results.broken_containers:
         return f"not all containers recovered after {occasion}"
+    if results.cut_short:  # perhaps to protect the system
+        return f"the run of {occasion} was cut short"
     has_lost_data = any(account.on_no_node for account in results.at_end)
     if has_lost_data and setup.plan.compose_files and (setup.application is not None or setup.plan.set_up):
         return f"{occasion} lost data, perhaps also that of the project's set-up"
@@ -286,4 +298,4 @@ def _find_damage(results: Results, setup: Setup) -> str:
 
 
 def _summarize(error: SplitbrainError) -> str:
-    return "; ".join(filter(None, [error.seen, error.way_out]))
+    return mask("; ".join(filter(None, [error.seen, error.way_out])))

@@ -10,6 +10,7 @@ from contextlib import ExitStack
 from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import CopyDiscarded
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -61,7 +62,7 @@ def await_health(service: Service) -> str:
             service.adopt_survey(_survey_healthy_system(plan, before))
         except SplitbrainError as error:
             if time.monotonic() >= deadline:
-                return error.seen
+                return mask(error.seen)
             time.sleep(HEALTH_POLL_S)
         else:
             return ""

@@ -53,6 +53,8 @@ def _describe_outcome(results: Results, service: AssessedService) -> str:
         return f"{' and '.join(harms)} under combined faults; it {outcome}"
     if EPISODES in missing or any(row.valid == "unknown" and not lacks_only_time(row) for row in episodes):
         return f"has no verdict under combined faults; it {outcome}"
+    if not rows and any(row.valid is True for row in episodes):
+        return "passed the episodes, but got none of the ordinary failures"
     return outcome
 
 

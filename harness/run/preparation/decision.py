@@ -153,7 +153,9 @@ def _choose_concurrency(request: Request, facts: Facts, system: SystemReport | N
 
 
 def _count_nodes(request: Request, facts: Facts, system: SystemReport | None) -> int:
-    """A series composes its schedules before it has a cluster to ask."""
+    """A series composes its schedules before it has a cluster to ask, and an assessment lists its rows."""
+    if request.is_assessment and system is not None:
+        return len(system.list_data_nodes())
     if not request.is_series:
         return request.plan.nodes
     return len(system.nodes if system is not None else facts.project.unknown) or request.plan.nodes

@@ -35,6 +35,7 @@ class UnknownService(msgspec.Struct, frozen=True):
     data_folders: list[str]
     is_cluster: bool
     uses: list[str]
+    is_database: bool = False  # its program is known as one
 
     @property
     def title(self) -> str:
@@ -61,7 +62,9 @@ def find_unknown_services(containers: Mapping[str, Container], systems: Sequence
         if is_cluster or is_database or all(_writes_to_own_volume(member, members) for member in members):
             folders = sorted({folder for member in members for folder in member.data_folders})
             service_names = list(dict.fromkeys(map(get_service_name, members)))
-            found.append(UnknownService(service_names, names, service.runs, folders, is_cluster, sorted(used & target_of.keys())))
+            found.append(
+                UnknownService(service_names, names, service.runs, folders, is_cluster, sorted(used & target_of.keys()), is_database)
+            )
     return found
 
 

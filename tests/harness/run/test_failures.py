@@ -56,3 +56,9 @@ def test_a_forced_stop_is_that_of_docker(force, is_running, result):
     outcome = asyncio.run(Stop().inject(plane, "t", ["n1"], {"limit": 10.0, "force": force}, SimpleNamespace(cluster=cluster)))
     assert (outcome.result, outcome.evidence["nodes"]["n1"]["graceful"]) == (result, False)
     plane.stop.assert_awaited_once_with("t", ["n1"], 45.0 if force else 10.0)
+
+
+def test_storage_nodes_behind_one_gateway_count():
+    setup = set_up_failure("primary-isolation", "s3", ["gateway"])
+    setup.plan.admission = Admission(roles=("gateway",), topology=Topology(4, 1, False))
+    assert (setup.describe_layout().data_nodes, setup.design_failure().fault) == (4, "partition")

@@ -2,22 +2,27 @@
 
 import contextlib
 import json
+import signal
+import tomllib
 from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
-from splitbrain import Container, Node, Survey
-from splitbrain.harness.cli.commands import run_command
+from splitbrain import Consequence, Container, Node, Survey
+from splitbrain.harness.cli.commands import run_command, search_command
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core import defaults, fault_gate, registry
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.verdict import AtEnd
 from splitbrain.harness.experiments import single_run
-from splitbrain.harness.experiments.assessment import stage
+from splitbrain.harness.experiments.assessment import playing, stage
 from splitbrain.harness.run.preparation import facts
+from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.harness.store.results import Results
+from splitbrain.targets.etcd import Etcd
 from splitbrain.targets.redis import Redis
 from tests.harness.gated_project import IN_MEMORY, NODES, imitate_project
 
@@ -26,6 +31,7 @@ COPY, RUNNING, ALONE = ["--compose", "cluster.yaml"], ["--compose", "shop"], ["-
 LOSS = {"valid": False, "counts": {"lost-write": 7}, "broken": ["lost-write"], "at_end": [AtEnd("adds", 100, 7)]}
 BROKEN = {"valid": False, "counts": {"not-recovered": 1}, "broken": ["not-recovered"]}
 HEALTHY = Survey(roles={"n1": "primary", "n2": "replica", "n3": "replica"})
+COMPLETE_RUN = single_run.complete_run
 
 
 @pytest.fixture
@@ -54,6 +60,7 @@ def project(tmp_path, monkeypatch):
     def complete_run(run):
         plan, folder = run.setup.plan, run.prepare(f"{len(project.setups):06x}")
         project.setups.append(run.setup)
+        (folder / "events.jsonl").touch()
         project.survey = project.surveys_after.get(plan.failure, project.survey)
         outcome = project.outcomes.get((plan.target, plan.failure), project.outcomes.get(plan.failure, {}))
         if outcome is None:
@@ -146,7 +153,7 @@ def test_a_finding_hides_no_row_and_needs_no_episodes(project):
 def test_stop_on_anomaly_ends_after_the_row(project):
     project.outcomes = {"primary-stop": LOSS}
     assert main(["run", *COPY, "--stop-on-anomaly"]) == 1
-    assert (list_played(project), list(read_omissions())) == (ROWS[:2], ROWS[2:])
+    assert (list_played(project), list(read_omissions())) == (ROWS[:2], [*ROWS[2:], "episodes"])
 
 
 def test_a_finding_of_the_episodes_fails_the_run(project):
@@ -284,3 +291,120 @@ def test_an_accepted_finding_hides_no_new_one(project):
 )
 def test_a_mistake_is_refused_before_a_copy_starts(project, words):
     assert (main(["run", *COPY, *words]), project.started) == (254, 0)
+
+
+def fail_second_copy(monkeypatch, project, error):
+    def renew(self):
+        raise error
+
+    project.outcomes = {"primary-stop": BROKEN}
+    monkeypatch.setattr(stage.Stage, "renew", renew)
+
+
+def test_an_internal_error_costs_no_finding(project, monkeypatch):
+    fail_second_copy(monkeypatch, project, RuntimeError("unforeseen"))
+    assert main(["run", *COPY]) == 1
+    assert "unforeseen" in read_omissions()["power-cut"]
+    assert "Traceback" in Path("store/latest/crash.txt").read_text()
+
+
+@pytest.mark.parametrize("source", ["start", "survey"])
+def test_no_secret_is_stored(project, monkeypatch, source):
+    secret = "Spruce75xQ"
+    register_secrets([secret])
+    if source == "start":
+        fail_second_copy(monkeypatch, project, SetupError(f"the set-up printed {secret}"))
+    else:
+        project.surveys_after = {"primary-stop": HEALTHY._replace(trouble=f"n1 printed {secret}")}
+    main(["run", *COPY])
+    stored = "".join(path.read_text() for path in Path("store/latest").glob("*.*"))
+    assert "printed" in stored and secret not in stored
+
+
+def test_an_interruption_counts_even_if_its_run_ends_with_an_error(project, monkeypatch):
+    imitated = single_run.complete_run
+    monkeypatch.setattr(single_run, "supervise", lambda *_: ProcessExit(254, interrupted=True))
+    monkeypatch.setattr(single_run, "complete_run", lambda run: (COMPLETE_RUN if run.setup.plan.failure == ROWS[1] else imitated)(run))
+    assert (main(["run", *COPY]), list_played(project), project.started) == (130, ROWS[:1], 1)
+
+
+def test_an_interruption_after_the_last_row_leaves_the_results(project, monkeypatch):
+    def finish_folder(*arguments, original=playing.finish_folder):
+        signal.raise_signal(signal.SIGINT)
+        return original(*arguments)
+
+    monkeypatch.setattr(playing, "finish_folder", finish_folder)
+    main(["run", *COPY, *ALONE])
+    assert len(read_results()["assessment"]) == len(ROWS)
+
+
+def test_a_row_that_is_cut_short_ends_the_run_on_a_running_project(project):
+    project.outcomes = {"replica-restart": {"valid": "unknown", "cut_short": "the server is nearly out of memory"}}
+    assert (main(["run", *RUNNING]), list_played(project)) == (2, ROWS[:1])
+
+
+def test_a_finding_in_the_last_row_does_not_hide_an_unhealthy_system(project, capsys):
+    project.outcomes = {"primary-isolation": LOSS}
+    project.surveys_after = {"primary-isolation": HEALTHY._replace(trouble="leaderless")}
+    assert main(["run", *RUNNING]) == 1
+    assert "leaderless" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("words", "outcome", "code"), [([], {}, 0), ([], LOSS, 1), ([], {"valid": "unknown"}, 2), (ALONE, {}, 2)])
+def test_the_episodes_decide_if_the_gate_withholds_every_row(project, words, outcome, code):
+    project.fresh_survey = HEALTHY._replace(holds="7 keys", endangered_by=dict.fromkeys(Consequence, "it would lose them"))
+    project.outcomes = {"": outcome}
+    assert main(["run", *RUNNING, *words]) == code
+    assert not read_results().get("assessment")
+
+
+def test_a_finding_of_the_episodes_spares_the_other_services(project, with_cache):
+    project.cache_survey, project.outcomes = Survey(), {"": LOSS}
+    assert main(["run", *COPY]) == 1
+    assert list_played(project).count("default") == 1
+    assert "episodes" in read_omissions()
+
+
+def test_the_plan_at_the_top_is_that_of_the_history_beside_it(project, with_cache):
+    main(["run", *COPY, "--max-loss", "0s"])
+    plan = tomllib.loads(Path("store/latest/plan.toml").read_text())
+    assert (plan["target"], plan["workload"], plan["failure"]) == ("redis", "set", "primary-kill")
+    project.setups.clear()
+    assert (main(["run", "store/latest/plan.toml"]), list_played(project)) == (1, ["primary-kill"])
+
+
+def test_the_files_of_a_failed_first_run_are_at_the_top(project):
+    project.outcomes = {"replica-restart": None}
+    main(["run", *COPY])
+    assert Path("store/latest/events.jsonl").is_file()
+
+
+def test_a_search_from_a_row_has_time_for_episodes(project, monkeypatch):
+    def start_loop(search, *_):
+        plans.append(search.plan)
+        raise SetupError("enough")
+
+    plans = []
+    main(["run", *RUNNING, *ALONE])
+    monkeypatch.setattr(search_command, "SearchLoop", start_loop)
+    (row,) = Path("store/latest/parts").glob("*primary-kill*")
+    main(["search", str(row), "--yes"])
+    assert plans[0].time_limit >= 30 and not plans[0].failure
+
+
+def test_a_server_that_answers_late_is_not_taken_for_three(project, monkeypatch):
+    def refuse(*_):
+        raise SetupError("it is loading")
+
+    del project.seen["n2"], project.seen["n3"], project.nodes[1:]
+    monkeypatch.setattr(Etcd, "survey", refuse)
+    main(["run", "etcd", *COPY, *ALONE])
+    assert (list_played(project), read_results()["assessed"]["services"][0]["nodes"]) == (ROWS[1:], 1)
+
+
+@pytest.mark.parametrize(("program", "code"), [("grafana", 1), ("clickhouse-server", 0)])
+def test_only_a_database_makes_its_neighbour_a_cache(project, with_cache, monkeypatch, program, code):
+    del project.seen["n2"], project.seen["n3"], project.nodes[1:3]
+    project.seen["n1"] = Container(name="shop_n1", service="other", processes=((program,),), ports=(3000,))
+    monkeypatch.setattr("splitbrain.harness.run.preparation.unknown_services._writes_to_own_volume", lambda *_: True)
+    assert main(["run", *COPY]) == code
