@@ -7,13 +7,14 @@ one that is older than a write that survived. This covers sets, queues, lists, l
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from math import inf
 from typing import Any, NamedTuple
 
 from splitbrain.harness.check.losses import ReadResult, find_gaps
-from splitbrain.harness.core.op import OK, Op
+from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.verdict import AtEnd
 from splitbrain.harness.history.history import Call, History
 
@@ -89,12 +90,7 @@ class _Contents:
 
     def _add(self, call: Op, done: Op, *, is_final: bool) -> None:
         for f, key, value in _iter_steps(done):
-            if f == "poll" and is_final:
-                self.shown.setdefault(repr(key), {}).setdefault(ANY_NODE, set()).update(_list_values(value))
-            elif f == "assign" and is_final:  # even if no poll returns anything
-                for topic in value:
-                    self.shown.setdefault(repr(str(topic)), {}).setdefault(ANY_NODE, set())
-            elif f in ("add", "enqueue", "send"):
+            if f in ("add", "enqueue"):
                 self.elements[_make_item(key, value)] = Write(call, done, repr(key))
             elif f == "append":
                 self.elements[_make_item(key, value)] = Write(call, done)
@@ -120,26 +116,74 @@ def find_fates(history: History, events: Sequence[Any], at_ends: Sequence[AtEnd]
         return Fates()
     if incomplete[0].of == "keys":
         return _find_register_fates(history, _Contents(history.calls(), final_start), incomplete[0])
-    if incomplete[0].of in ("adds", "appends", "enqueues", "sends"):
-        calls = _select_log_calls(history, incomplete[0], final_start) if incomplete[0].of == "sends" else history.calls()
-        fates = _find_element_fates(history, _Contents(calls, final_start), _find_rival_primaries(events))
-        fates.lost = [_apply_window(write, incomplete[0]) for write in fates.lost if _is_counted(write, incomplete[0])]
-        return fates
-    return Fates()
+    if incomplete[0].of == "sends":
+        contents = _read_log_contents(history, incomplete[0], final_start)
+    elif incomplete[0].of in ("adds", "appends", "enqueues"):
+        contents = _Contents(history.calls(), final_start)
+    else:
+        return Fates()
+    fates = _find_element_fates(history, contents, _find_rival_primaries(events))
+    fates.lost = [_apply_window(write, incomplete[0]) for write in fates.lost if _is_counted(write, incomplete[0])]
+    return fates
 
 
-def _select_log_calls(history: History, at_end: AtEnd, final_start: float) -> Iterator[Call]:
-    """Return the final phase, and the sends from the first lost one on. The other polls are most of a log's history."""
+def _read_log_contents(history: History, at_end: AtEnd, final_start: float) -> _Contents:
+    """Read the final polls, and the sends from the first lost one until each lost one is outlived. The others explain nothing."""
+    contents = _Contents((), final_start)
+    if not at_end.lost:
+        return contents
+    outline = history.outline
+    invoked, completed = outline.calls()
+    first_lost, last_lost = min(loss.ops[0] for loss in at_end.lost), max(loss.ops[1] for loss in at_end.lost)
+    is_final, is_later = outline.time[invoked] >= final_start, completed >= first_lost
+    contents.shown = _read_final_polls(_iter_ops(history, completed[is_later & is_final]))
+    is_send = is_later & ~is_final & ~outline.named("poll")[invoked]
+    last_missing: dict[str, int] = {}  # topic -> when its last missing record was acknowledged, until that is outlived
+    for call, done in _pair_ops(_iter_ops(history, invoked[is_send], completed[is_send])):
+        if done.type != OK:
+            continue
+        if done.index > last_lost and not last_missing:
+            break
+        for item in (_make_item(key, value) for f, key, value in _iter_steps(done) if f == "send"):
+            contents.elements[item] = Write(call, done, item.key)
+            if item.key in contents.shown and contents.find_lacking(item):
+                last_missing[item.key] = done.time
+            elif call.time > last_missing.get(item.key, inf):
+                del last_missing[item.key]
+    return contents
+
+
+def _read_final_polls(completions: Iterable[Op]) -> dict[str, dict[str, set[str]]]:
+    """Return what these ops polled, in the form of `_Contents.shown`."""
+    polled: defaultdict[str, set[str]] = defaultdict(set)  # by topic
+    for op in completions:
+        if (op.type, op.f) == (OK, "assign"):  # even if no poll returns anything
+            for topic in op.value:
+                polled.setdefault(str(topic), set())
+        elif (op.type, op.f) == (OK, "poll"):
+            for batch in (step[-1] for step in op.value or () if isinstance(step[-1], dict)):
+                for topic, pairs in batch.items():
+                    polled[str(topic)].update([repr(value) for _, value in pairs or ()])
+    return {repr(topic): {ANY_NODE: values} for topic, values in polled.items()}
+
+
+def _iter_ops(history: History, *positions: Any) -> Iterable[Op]:
+    """Return the ops at these arrays of positions, in order. They are decoded only when they are reached."""
     import numpy as np
 
-    outline = history.outline
-    invoked, done = outline.calls()
-    first_lost = min((loss.ops[0] for loss in at_end.lost), default=len(history))
-    chosen = (done >= first_lost) & (~outline.named("poll")[invoked] | (outline.time[invoked] >= final_start))
     is_needed = np.zeros(len(history), np.bool_)
-    is_needed[invoked[chosen]] = is_needed[done[chosen]] = True
-    ops = {op.index: op for op in history.where(is_needed)}
-    return (Call(ops[begin], ops[end]) for begin, end in zip(invoked[chosen].tolist(), done[chosen].tolist(), strict=True))
+    is_needed[np.concatenate(positions)] = True
+    return history.where(is_needed)
+
+
+def _pair_ops(ops: Iterable[Op]) -> Iterator[tuple[Op, Op]]:
+    """Yield each invocation with its completion, in order of completion."""
+    pending: dict[int | str, Op] = {}  # by process
+    for op in ops:
+        if op.type == INVOKE:
+            pending[op.process] = op
+        else:
+            yield pending.pop(op.process), op
 
 
 def _is_counted(write: Write, at_end: AtEnd) -> bool:
@@ -231,8 +275,6 @@ def _iter_steps(op: Op) -> Iterator[Sequence[Any]]:
             yield "send", str(step[1]), step[2][-1] if isinstance(step[2], list) else step[2]
         elif step[0] != "poll":
             yield step
-        elif isinstance(step[-1], dict):
-            yield from (("poll", str(key), [value for _, value in pairs or ()]) for key, pairs in step[-1].items())
 
 
 def _split_key(value: Any) -> tuple[Any, Any]:

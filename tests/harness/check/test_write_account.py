@@ -187,3 +187,16 @@ def test_an_outage_that_began_with_a_crash_is_not_put_down_to_an_earlier_fault_a
     run.add_load(lambda at, *_: REFUSE if 4 <= at < 6 or 16 <= at < 24 else None)
     (row,) = sb.check(run.store(tmp_path / "run")).results.availability
     assert "n1 crashed" in row.occasion and "n1 crashed" in row.fault
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_lost_record_is_outlived_by_the_next_one_of_its_topic_that_was_kept(seed):
+    run = RUNS["log"](seed, (LOST, SEEN_THEN_LOST))
+    history = run.finish()[0]
+    fates = find_fates(history, run.events, judge(run).at_end)
+    lost = {write.ack.index for write in fates.lost}
+    kept = [(call, done) for call, done in history.calls() if (done.f, done.type) == ("send", "ok") and done.index not in lost]
+    assert lost
+    for write in fates.lost:
+        at = min(done.time for call, done in kept if call.time > write.ack.time and call.value[0][1] == write.call.value[0][1])
+        assert fates.is_outlived(write, at + 1) and not fates.is_outlived(write, at)
