@@ -25,10 +25,12 @@ INCIDENTAL = re.compile(
 )
 # Errors about a node's own files or state, which no retry cures.
 LASTING = re.compile(
-    r"is not empty|has already been removed|not in this server's history|is not a child of|forked off|identifier differs|corrupt"
-    r"|bad file format|checksum mismatch|permission denied|no space left|replication has stopped",
+    r"(?:dir|folder|/).{0,200}is not empty|has already been removed|not in this server's history|is not a child of|forked off"
+    r"|(?<!\bfor )(?<!\bno )(?<!\bnot )(?<!\b0 )corrupt"  # not a search for it, nor its absence
+    r"|identifier differs|bad file format|checksum mismatch|permission denied|no space left|replication has stopped",
     re.I,
 )
+HARMLESS_LEVEL = re.compile(r"\b(?:INFO|INF|DEBUG|DBG|TRACE)\b|(?:\[|\blevel\W{1,4})(?i:info|debug|trace|note)\b")
 BUSY = re.compile(r"starting|loading|recover|replay|restor|sync|initiali[sz]|joining|catching up|in progress|shutting down|\byet\b", re.I)
 WAITING = re.compile(r"connect|time.?out|timed out|deadline|unreachable|unavailable|resolv|leader|quorum|elect|\block|lease|wait", re.I)
 
@@ -122,6 +124,9 @@ class AbsentNode:
 
 
 def _is_own_error(line: str) -> bool:
+    level = HARMLESS_LEVEL.search(line)
+    if level is not None and not ERROR.search(line[: level.start()]):
+        return False
     if LASTING.search(line):
         return True
     return bool(ERROR.search(line)) and not BUSY.search(line) and not WAITING.search(line)

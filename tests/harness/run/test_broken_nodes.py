@@ -95,6 +95,9 @@ SLOW_NODES = {
     "waits for a lease": {"lines": ["ERROR: the lock is held by another session"]},
     "says that it loads": {"lines": [NOT_EMPTY], "reply": "LOADING the dataset"},
     "logged it when healthy": {"lines": ["ERROR: metrics: permission denied"], "logs_from_s": 0},
+    "checks its files": {"lines": ["scanning the segments for corruption", "no corrupt pages so far"]},
+    "works off a queue": {"lines": ["the apply queue is not empty"]},
+    "only informs": {"lines": ["INFO cannot raise the priority: permission denied", "level=debug msg=compacted error=nil"]},
     "its peer is slow": {"lines": ["ERROR: no seed"], "absent": ["n1", "n2"]},
 }
 
