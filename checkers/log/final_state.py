@@ -38,7 +38,7 @@ class LogAccount:
     """
 
     def __init__(self, history: History, context: CheckContext) -> None:
-        self.account = WriteAccount("sends", history, context)
+        self.account = WriteAccount("sends", history, context, must_agree=True)
         self.lost: set[KeyValue] = set()
         self.explained: set[KeyValue] = set()
         self.withdrawn: set[KeyValue] = set()

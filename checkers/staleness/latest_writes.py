@@ -15,7 +15,8 @@ from splitbrain.harness.check.loss_windows import find_losses
 from splitbrain.harness.check.losses import ReadResult, find_gaps
 from splitbrain.harness.check.missing_write import describe_missing_write
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.check.write_account import WriteAccount
+from splitbrain.harness.core.verdict import AtEnd, Verdict
 from splitbrain.harness.history.history import History
 
 
@@ -34,15 +35,22 @@ def check_latest_writes(reads: Measurements, history: History, context: CheckCon
         if node := outline.names[outline.node[reads.call[read]]]:
             final_by_key.setdefault(int(reads.key[read]), {})[node] = read
     read_nodes = {node for by_node in final_by_key.values() for node in by_node}
-    at_end, late, lost_keys = AtEnd("keys"), reads.is_behind.copy(), list[int]()
+    account = WriteAccount("keys", history, context)
+    account.exempt(map(int, ops.ret[writes]))  # a later write may have replaced one that a sample missed
+    at_end, late, lost_keys = account.at_end, reads.is_behind.copy(), list[int]()
     behind: dict[int, dict[str, int]] = {}  # key -> node -> its final read, if that lacks the latest write
     for key, by_node in final_by_key.items():
         if latest[key] >= 0 and by_node.keys() == read_nodes:
             # A node has the latest write unless its final read is certainly behind.
             keys_present = {node: () if reads.is_behind[read] else (key,) for node, read in by_node.items()}
-            lost_keys += [key] if at_end.add((key,), keys_present, [*read_nodes, *context.nodes]) else []
+            settled = account.settle(ops.get_key(key), {key: int(latest[key])}, keys_present, [*read_nodes, *context.nodes])
             late[list(by_node.values())] = False
+            if settled.undecided:
+                continue
+            if settled.lost:
+                lost_keys.append(key)
             behind[key] = {node: read for node, read in by_node.items() if reads.is_behind[read]}
+    account.close(Verdict(True))  # for its counts; the model's checker gives the verdict
     if any(behind.values()):
         worst_key = max(behind, key=lambda key: len(behind[key]))
         at_end.example = _describe_example(reads, history, worst_key, behind[worst_key])

@@ -44,12 +44,16 @@ class Settled(NamedTuple):
 
 
 class WriteAccount:
-    """The account of one history. `of` names its items, as in `AtEnd`. A write is given by the position of its acknowledgement."""
+    """The account of one history. `of` names its items, as in `AtEnd`. A write is given by the position of its acknowledgement.
 
-    def __init__(self, of: str, history: History, context: CheckContext) -> None:
+    With `must_agree`, no model allows the nodes' final reads to differ.
+    """
+
+    def __init__(self, of: str, history: History, context: CheckContext, must_agree: bool = False) -> None:
         self.at_end = AtEnd(of)
         self._history, self._context = history, context
         self._is_strict = context.expected in ("", *STRICT_MODELS)
+        self._must_agree = must_agree or self._is_strict
         self._gaps: list[Gap] = []
         self._undecided: Counter[Reason] = Counter()
         self._samples = SampledMisses(history, context.events)
@@ -138,7 +142,7 @@ class WriteAccount:
         obstacles, remarks = self._list_doubts()
         at_end.doubts = [*obstacles, *remarks]
         verdict.at_end = [at_end] if at_end.acknowledged else []
-        if verdict.valid is True and at_end.on_some_nodes and self._is_strict:
+        if verdict.valid is True and at_end.on_some_nodes and self._must_agree:
             lacked = format_count(at_end.on_some_nodes, "acknowledged write")
             obstacles.append(Reason(CONFLICT, f"the final reads on {', '.join(at_end.not_on)} lack {lacked} that others show"))
         if verdict.valid is not False and obstacles:

@@ -119,3 +119,19 @@ def test_recovery_waits_until_a_new_client_finds_the_primary(tmp_path):
 def test_final_reads_outlast_a_late_failover(tmp_path, until_s, valid):
     run = Run(tmp_path, "set", hold_back(math.inf), misroute(4, until_s), nodes=3, faults=PARTITION, consistency="linearizable")
     assert run.check().valid == valid and run.took_s < 75
+
+
+@pytest.mark.parametrize("model", ["linearizable", "eventual-consistency", "sequential"])
+def test_a_node_that_never_delivers_its_last_records_is_named(tmp_path, model):
+    class Frozen(Client):
+        async def poll(self, ext=None):
+            polled = await super().poll()
+            return {key: [each for each in records if each[0] < 3 or self.node == "n1"] for key, records in polled.items()}
+
+    verdict = Run(tmp_path, "log", Backlog(), Frozen, nodes=2, consistency=model).check()
+    assert verdict.valid == "unknown" and "n2" in verdict.reason
+
+
+def test_registers_that_still_catch_up_are_not_counted_as_lost(tmp_path):
+    [counts] = Run(tmp_path, "register", Backlog(lambda number: number), final_wait=10).check("staleness").at_end
+    assert counts.undecided and not counts.on_no_node and not counts.lost
