@@ -25,7 +25,7 @@ from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.check.sampled_misses import SampledMisses
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import CUT_SHORT, AtEnd, Reason, Verdict
-from splitbrain.harness.core.write_doubts import CONFLICT, DOUBT_EVENT, INCOMPLETE, WriteDoubt
+from splitbrain.harness.core.write_doubts import CONFLICT, DOUBT_EVENT, INCOMPLETE, LATE_WAIT_EVENT, WriteDoubt
 from splitbrain.harness.history.history import History
 
 NOT_READ = Reason("no-final-read", "no final read covers them")
@@ -65,7 +65,8 @@ class WriteAccount:
             by_key = self._conflicts if doubt.kind == CONFLICT else self._doubts
             for key in doubt.keys or [None]:
                 by_key.setdefault(None if key is None else str(key), Reason(doubt.kind, doubt.says, hint=doubt.hint))
-        if context.unfinished and any(phase.name == "final" for phase in context.phases):
+        waits = [event for event in context.events if event.get("event") == LATE_WAIT_EVENT]
+        if waits and not waits[-1].get("is_over"):
             self._doubts.setdefault(None, Reason(CUT_SHORT, "the run ended before late data had been waited for"))
 
     @property

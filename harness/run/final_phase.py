@@ -23,7 +23,7 @@ from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.core.write_doubts import ARRIVING, DOUBT_EVENT, INCOMPLETE, WriteDoubt
+from splitbrain.harness.core.write_doubts import ARRIVING, DOUBT_EVENT, INCOMPLETE, LATE_WAIT_EVENT, WriteDoubt
 from splitbrain.harness.run.final_outages import FinalOutages
 from splitbrain.harness.run.final_wait import (
     MAX_PAUSE_S,
@@ -162,6 +162,8 @@ class FinalPhase:
         if getattr(workload, "grows", False):
             self.extended_timeout_s = scale_limit(LARGE_READ_TIMEOUT_S)
             interpreter.extend_timeout(self.extended_timeout_s)
+        if late_writes is not None:  # if the run is killed from here on, what its reads lack is not lost
+            self._events.emit(LATE_WAIT_EVENT, {"is_over": False})
         await self._prepare_reads()
         outages = await self._read_all(interpreter, final)
         if late_writes is not None and late_writes.is_expecting and outages.has_answers:
@@ -170,6 +172,8 @@ class FinalPhase:
             await self._outlast_outage(interpreter, outage_s)
         if self._answers is not None:
             await self._repeat_reads(interpreter, self._answers)
+        if late_writes is not None:
+            self._events.emit(LATE_WAIT_EVENT, {"is_over": True})
         if self._wait is not None:
             self._events.emit("final-reads", msgspec.to_builtins(self._wait))
         self._report_doubles_coverage()

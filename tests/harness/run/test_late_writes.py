@@ -135,3 +135,12 @@ def test_a_node_that_never_delivers_its_last_records_is_named(tmp_path, model):
 def test_registers_that_still_catch_up_are_not_counted_as_lost(tmp_path):
     [counts] = Run(tmp_path, "register", Backlog(lambda number: number), final_wait=10).check("staleness").at_end
     assert counts.undecided and not counts.on_no_node and not counts.lost
+
+
+@pytest.mark.parametrize("workload", ["set", "write-once", "counter", "total-queue", "log"])
+def test_a_run_that_is_killed_during_the_wait_has_lost_nothing(tmp_path, workload):
+    run = Run(tmp_path, workload, hold_back(math.inf), final_wait=10)
+    assert run.check().valid is False
+    run.events.seen[:] = [event for event in run.events.seen if event["time"] < 10e9]
+    verdict = run.check()
+    assert (verdict.valid, verdict.at_end[0].on_no_node) == ("unknown", 0)
