@@ -13,7 +13,7 @@ from testkit.checkers.tables import with_table
 FAILS = None
 
 
-def make_history(*final_polls):
+def make_history(*final_polls, later_passes=()):
     """Records 0 to 3 are sent and polled. Then another consumer polls these from the beginning."""
     ops = []
 
@@ -23,7 +23,7 @@ def make_history(*final_polls):
 
     for value in range(4):
         call(0, "send", [["send", "t", value]], [["send", "t", [value, value]]])
-    for process, polls in enumerate([[range(4)], final_polls], 1):
+    for process, polls in enumerate([[range(4)], final_polls, *later_passes], 1):
         call(process, "assign", ["t"], ["t"], ext={"seek_to_beginning": True})
         for values in polls:
             if values is FAILS:
@@ -73,3 +73,11 @@ def test_the_verifier_rejects_a_loss_that_the_polls_do_not_show():
     assert not verify_witness(history, replace(loss, witness=loss.witness | {"values": [0], "ops": [0, assign, last]}))
     for polls in ([[0], [1]], [FAILS, []], [[0], [], [1, 2, 3]]):
         assert not verify_witness(make_history(*polls), loss)
+
+
+@pytest.mark.parametrize(("later_pass", "lost"), [([[0], FAILS], 3), ([[0, 1, 2]], 1), ([[0, 1, 2, 3]], 0)])
+def test_an_unfinished_later_pass_clears_only_what_it_polled(later_pass, lost):
+    history = make_history([0], [], later_passes=[later_pass])
+    verdict = check_and_verify(Log(final=True), history, CheckContext())
+    assert (verdict.valid, verdict.at_end[0].on_no_node) == (not lost, lost)
+    assert check_and_verify(Log(final=True), with_table(history), CheckContext()) == verdict

@@ -200,3 +200,27 @@ def test_a_lost_record_is_outlived_by_the_next_one_of_its_topic_that_was_kept(se
     for write in fates.lost:
         at = min(done.time for call, done in kept if call.time > write.ack.time and call.value[0][1] == write.call.value[0][1])
         assert fates.is_outlived(write, at + 1) and not fates.is_outlived(write, at)
+
+
+def test_a_write_that_a_later_sample_showed_is_no_sampled_loss():
+    run = miss_in_sample(RUNS["set"](1, (UNREAD,)), KEPT)
+    [missed] = [event["missing"] for event in run.events if event["event"] == "writes-sampled"]
+    run.emit(10, "writes-sampled", began=to_ns(9.9), ended=to_ns(10), present=missed, missing=[], is_complete=True)
+    codes = [doubt.code for doubt in judge(run).at_end[0].doubts]
+    assert "sampled-delay" in codes and "sampled-loss" not in codes
+
+
+def test_a_dequeue_of_unknown_outcome_leaves_one_missing_element_undecided():
+    run = SimulatedRun()
+    for element in range(3):
+        run.add_call(element + 1, element + 1.1, 0, "enqueue", element, "n1")
+    run.add_call(5, 6, 1, "dequeue", None, "n1", "info")
+    run.add_call(33.1, 33.2, 0, "drain", None, "n1", result=[])
+    [counts] = TotalQueue().check(*run.finish()).at_end
+    assert (counts.on_no_node, counts.undecided) == (2, 1)
+
+
+def test_no_loss_is_accepted_while_a_key_is_unread(tmp_path):
+    run = RUNS["lists"](5, (LOST,))
+    run.add_call(2, 2.1, 900, "txn", [["append", "unread", 1]], "n1")
+    assert check(run, tmp_path, max_loss=4).checkers["list-append"]["codes"] == ["loss-undecided"]

@@ -3,7 +3,7 @@
 import asyncio
 import gc
 import math
-from itertools import count
+from itertools import count, islice
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -23,7 +23,9 @@ MANY_CUTS = '[[line]]\nevery = 2\nfor = 1\nfault = "partition"\ntarget = "n1"\n'
 COPY = {"compose_files": ["compose.yaml"]}
 
 
-def run_with_absence(folder, lines, until_s=math.inf, absent=("n1",), reply="refused", logs_from_s=1.5, then=None, **settings):
+def run_with_absence(
+    folder, lines, until_s=math.inf, absent=("n1",), reply="refused", logs_from_s=1.5, repeats=None, then=None, **settings
+):
     """Return a run in which some nodes do not serve from 1.5 s on, while the first of them logs these lines every two seconds."""
     store = Backlog()
     (folder / "cut.toml").write_text(f"{PARTITION}for = 1")
@@ -51,7 +53,7 @@ def run_with_absence(folder, lines, until_s=math.inf, absent=("n1",), reply="ref
     async def write_log():
         (folder / "logs" / absent[0]).mkdir(parents=True)
         await asyncio.sleep(logs_from_s)
-        for number in count():
+        for number in islice(count(), repeats):
             log_lines(number)
             await asyncio.sleep(2)
 
@@ -98,6 +100,7 @@ SLOW_NODES = {
     "checks its files": {"lines": ["scanning the segments for corruption", "no corrupt pages so far"]},
     "works off a queue": {"lines": ["the apply queue is not empty"]},
     "only informs": {"lines": ["INFO cannot raise the priority: permission denied", "level=debug msg=compacted error=nil"]},
+    "its error has ceased": {"lines": [NOT_EMPTY], "logs_from_s": 4, "repeats": 3},
     "its peer is slow": {"lines": ["ERROR: no seed"], "absent": ["n1", "n2"]},
 }
 

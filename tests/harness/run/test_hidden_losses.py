@@ -98,3 +98,14 @@ def test_no_fault_is_injected_if_all_writes_time_out(tmp_path, monkeypatch):
     with pytest.raises(SetupError, match="before any fault"):
         run_drill(tmp_path, api_fails, compose="shop")
     assert "partition" not in (tmp_path / "history.jsonl").read_text().partition("\n")[2]
+
+
+def test_application_with_a_backlog_is_not_restarted(tmp_path, monkeypatch):
+    class Backlogged(Stack):
+        def is_gone(self, client, key):
+            cut_at = client.plane.cut_at
+            return client.options["fails"] is api_fails and cut_at is not None and self.written_at[key] > cut_at
+
+    stack = Backlogged(monkeypatch, 0)
+    run_drill(tmp_path, api_fails, compose_files=["compose.yaml"])
+    assert stack.is_cached

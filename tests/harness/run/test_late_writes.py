@@ -98,6 +98,7 @@ def test_an_open_transaction_may_hide_records_but_not_forever(tmp_path, final_wa
 
     run = Run(tmp_path, "log", hold_back(math.inf), Transactional, options={"txn": True}, final_wait=final_wait)
     assert [doubt["kind"] for doubt in run.list_events(DOUBT)] == doubts
+    assert bool(run.check().at_end[0].undecided) is bool(doubts)
 
 
 def misroute(from_s, until_s):
@@ -144,3 +145,13 @@ def test_a_run_that_is_killed_during_the_wait_has_lost_nothing(tmp_path, workloa
     run.events.seen[:] = [event for event in run.events.seen if event["time"] < 10e9]
     verdict = run.check()
     assert (verdict.valid, verdict.at_end[0].on_no_node) == ("unknown", 0)
+
+
+def test_a_removed_element_is_not_awaited(tmp_path):
+    class Removing(Client):
+        async def remove(self, key, value, ext=None):
+            self.store.written[key].remove((0, value))
+
+    run = Run(tmp_path, "set", Backlog(), Removing, options={"removes": 0.3})
+    assert any((op.f, op.type) == ("remove", "ok") for op in run.history.ops)
+    assert run.took_s < 6 and run.check().valid is True
