@@ -301,5 +301,6 @@ def test_a_repeated_crash_answers_for_the_writes_before_it_unless_a_read_clears_
     assert "power cut" in parts["likely cause"]
 
 
-def test_a_loss_is_not_accepted_because_two_crashes_may_have_shared_it(tmp_path):
-    assert sb.check(lose_across_crashes().store(tmp_path / "run"), max_loss="3.5s").results.valid is False
+@pytest.mark.parametrize(("limit", "valid"), [("3.5s", "unknown"), ("2s", False)])
+def test_a_loss_is_not_accepted_because_two_crashes_may_have_shared_it(tmp_path, limit, valid):
+    assert sb.check(lose_across_crashes().store(tmp_path / "run"), max_loss=limit).results.valid == valid
