@@ -95,7 +95,7 @@ def _find_cache_setting(system: SystemReport, plan: Plan, project: ProjectReport
     is_selected = bool(plan.target or plan.service or plan.containers or plan.label or plan.via)
     if is_selected or plan.max_loss:
         return ""
-    # A volume alone does not make a store: a dashboard has one too.
+    # A volume alone does not make a store: an application may have one for its uploads.
     has_unknown_store = any(each.is_database or each.is_cluster for each in project.unknown_services)
     has_other_store = has_unknown_store or any(not each.cache for each in project.systems)
     return system.cache if has_other_store else ""

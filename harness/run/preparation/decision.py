@@ -16,6 +16,7 @@ from splitbrain.harness.core import defaults
 from splitbrain.harness.core.behind import AUTO, DATABASE_OPTION, PROBE_CONNECTIONS, get_database_choice
 from splitbrain.harness.core.errors import AccessError, SetupError
 from splitbrain.harness.core.hazards import Hazards, assess_survey
+from splitbrain.harness.core.node_roles import Topology
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.varied_sql import RANDOM, SQL, HasVariedSql
 from splitbrain.harness.core.system_files import has_toml_suffix
@@ -27,6 +28,7 @@ from splitbrain.harness.run.preparation.selection import UNTOUCHED, select_syste
 from splitbrain.harness.run.preparation.survey import COPY_SCHEDULE, FAILOVER_SCHEDULE, SystemReport
 from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.resolve import make_target
 
 FAILOVER_MARGINS = {FAILOVER_SCHEDULE: 1.5, COPY_SCHEDULE: 4.0}  # each needs a time limit of this many failover times
 
@@ -186,9 +188,18 @@ def _admit(request: Request, facts: Facts, system: SystemReport | None) -> Admis
         warned=tuple(system.warnings) if is_asked else (),  # they are printed with the question
         unsuitable=system.not_default,
         fails_over=system.fails_over,
-        topology=system.topology,
+        topology=_choose_topology(request, facts, system),
         roles=tuple(row.role for row in system.list_data_nodes()),
     )
+
+
+def _choose_topology(request: Request, facts: Facts, system: SystemReport) -> Topology | None:
+    """A client program's port is an option, so its survey counts every container. Rows must fit those that the run will use."""
+    if not request.is_assessment or system.target != "program":
+        return system.topology
+    ports = set(make_target(facts.located).ports.values())
+    listening = sum(not ports.isdisjoint(container.ports) for container in facts.project.containers.values())
+    return Topology(listening, listening, False) if listening else system.topology
 
 
 def _assess_hazards(facts: Facts, system: SystemReport | None) -> Hazards:

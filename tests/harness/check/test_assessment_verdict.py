@@ -225,3 +225,11 @@ def test_a_mistake_in_the_file_is_refused_with_a_hint(weak, text):
     with pytest.raises(UsageError) as refusal:
         judge(weak, text)
     assert "accept.toml" in refusal.value.seen and refusal.value.way_out
+
+
+def test_a_lack_of_time_excuses_no_other_doubt_about_the_episodes(weak):
+    episodes = keep(weak, "replica-restart", "primary-kill")
+    weak.record.parts[-1].failure = "episodes"
+    episodes.valid = "unknown"
+    episodes.set_reasons(Reason("idle-line", "too short"), Reason("other", "a node was not read"))
+    assert judge(weak).valid == "unknown"

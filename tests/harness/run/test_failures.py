@@ -62,3 +62,8 @@ def test_storage_nodes_behind_one_gateway_count():
     setup = set_up_failure("primary-isolation", "s3", ["gateway"])
     setup.plan.admission = Admission(roles=("gateway",), topology=Topology(4, 1, False))
     assert (setup.describe_layout().data_nodes, setup.design_failure().fault) == (4, "partition")
+
+
+def test_a_slow_system_gets_the_time_to_fail_over():
+    setup = set_up_failure("primary-kill", "redis", ["primary", "replica"], target_options={"T": 60})
+    assert setup.design_failure().line["for"] > 2 * 60

@@ -23,6 +23,7 @@ from splitbrain.harness.run.preparation import facts
 from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.harness.store.results import Results
 from splitbrain.targets.etcd import Etcd
+from splitbrain.targets.program import Program
 from splitbrain.targets.redis import Redis
 from tests.harness.gated_project import IN_MEMORY, NODES, imitate_project
 
@@ -402,9 +403,61 @@ def test_a_server_that_answers_late_is_not_taken_for_three(project, monkeypatch)
     assert (list_played(project), read_results()["assessed"]["services"][0]["nodes"]) == (ROWS[1:], 1)
 
 
-@pytest.mark.parametrize(("program", "code"), [("grafana", 1), ("clickhouse-server", 0)])
+@pytest.mark.parametrize(("program", "code"), [("gunicorn", 1), ("clickhouse-server", 0)])
 def test_only_a_database_makes_its_neighbour_a_cache(project, with_cache, monkeypatch, program, code):
     del project.seen["n2"], project.seen["n3"], project.nodes[1:3]
     project.seen["n1"] = Container(name="shop_n1", service="other", processes=((program,),), ports=(3000,))
     monkeypatch.setattr("splitbrain.harness.run.preparation.unknown_services._writes_to_own_volume", lambda *_: True)
     assert main(["run", *COPY]) == code
+
+
+def test_the_nodes_of_a_client_program_are_those_with_its_port(project, monkeypatch):
+    for node in NODES[1:]:
+        project.seen[node] = Container(name=f"shop_{node}", processes=(("gunicorn",),), ports=(80,))
+    client = type("Client", (Etcd({}).client_class(),), {"status_requests": ()})
+    monkeypatch.setattr(Program, "client_class", lambda self: client)
+    monkeypatch.setattr(facts, "survey_database", lambda plan: None)
+    Path("client").touch(0o755)
+    assert main(["run", "--client", "client", "-o", "port=2379", "--workload", "set", *COPY, *ALONE]) == 0
+    assert [setup.design_failure().fault for setup in project.setups] == ["stop", "kill", "clients", "power"]
+
+
+def test_a_broken_neighbour_ends_the_run_on_a_running_project(project):
+    project.outcomes = {"replica-restart": {"broken_containers": {"shop_web_1": "it has exited"}}}
+    assert (main(["run", *RUNNING]), list_played(project)) == (2, ROWS[:1])
+
+
+def test_a_loss_that_may_include_the_set_up_gets_a_fresh_copy(project):
+    project.outcomes = {"primary-kill": LOSS}
+    main(["run", *COPY, "--set-up", "true"])
+    assert list_copies(project) == [1, 1, 1, 2, 2]
+
+
+def test_a_service_that_the_rows_of_another_have_harmed_gets_a_fresh_copy(project, with_cache, monkeypatch):
+    def survey(*_):
+        return Survey(trouble="it is stuck") if project.setups and project.started == 1 else project.cache_survey
+
+    monkeypatch.setattr(Redis, "survey", survey)
+    assert main(["run", *COPY, *ALONE]) == 0
+    assert list_copies(project) == [1] * 5 + [2] * 4
+
+
+def test_the_services_share_the_time_for_episodes(project, with_cache):
+    project.cache_survey, project.outcomes = Survey(), {}
+    main(["run", *COPY])
+    first, _ = [setup.plan for setup in project.setups if not setup.plan.failure]
+    assert first.round_limit <= defaults.ROUND_LIMIT / 2
+
+
+def test_a_server_that_has_vanished_ends_the_run_on_a_running_project(project, monkeypatch):
+    def complete_run(run, imitated=single_run.complete_run):
+        project.seen["n3"] = Container(name="shop_n3", processes=(("sleep",),))
+        return imitated(run)
+
+    monkeypatch.setattr(single_run, "complete_run", complete_run)
+    assert (main(["run", *RUNNING]), list_played(project)) == (2, ROWS[:1])
+
+
+def test_a_violation_stands_even_if_its_fault_was_left_out(project):
+    project.outcomes = {"power-cut": LOSS | {"coverage": {"faults": {"power": {"possible": False, "why": "no loop device"}}}}}
+    assert main(["run", *COPY]) == 1
