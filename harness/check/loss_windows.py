@@ -24,6 +24,7 @@ from splitbrain.harness.check.causes import read_run_faults
 from splitbrain.harness.check.losses import Gap, group_into_losses, is_first_write, make_burst, make_loss, split_into_series
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.check.windows import Suspect, list_suspects, select_candidates
+from splitbrain.harness.core.behind import find_behind_event
 from splitbrain.harness.core.verdict import Loss
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT, WriteSample
 from splitbrain.harness.history.history import History
@@ -84,6 +85,8 @@ class _Dating:
         self.is_strict = context.expected in STRICT_MODELS
         self.has_loss_limit = has_loss_limit(history, context)
         self.final_start = min((phase.start for phase in context.phases if phase.name == "final"), default=inf)
+        self.is_application = bool(find_behind_event(context.events))
+        self.has_backlog = self.is_application and any(event["event"] == "final-reads" and event.get("arrived") for event in context.events)
         self.samples: dict[int, list[WriteSample]] = {}  # by the acknowledgement of each write in them
         self._is_calm: dict[int, bool] = {}  # by the position of a read
         for event in context.events:
@@ -120,6 +123,9 @@ class _Dating:
     def _date(self, gap: Gap) -> Dated:
         """Return a write's window, from the history's reads and the samples."""
         shown = self._get_time(gap.there)
+        if self.is_application and shown >= self.final_start:  # a cache showed it, so no read tells how long the database had it
+            acknowledged = self._get_time(gap.acknowledged)
+            return Dated(gap, acknowledged, acknowledged, acknowledged - LAG_NS, self._find_miss(gap, shown))
         well = shown - LAG_NS
         samples = self.samples.get(gap.acknowledged, [])
         for sample in samples:
@@ -244,6 +250,8 @@ class _Dating:
     def _needs_fault(self, writes: Sequence[Dated], candidates: Sequence[Suspect]) -> bool:
         """Return whether a later read showed one of the writes, or a candidate met them. Else they may never have been stored."""
         if any(write.shown > write.acknowledged + LAG_NS for write in writes):
+            return True
+        if self.has_backlog and candidates:  # a later fault may have met them in the queue
             return True
         return any(each.fault.start <= writes[-1].acknowledged for each in candidates) or bool(self._list_at_end(writes, candidates))
 

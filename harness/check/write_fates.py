@@ -14,6 +14,7 @@ from math import inf
 from typing import Any, NamedTuple
 
 from splitbrain.harness.check.losses import ReadResult, find_gaps
+from splitbrain.harness.core.behind import find_behind_event
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.verdict import AtEnd
 from splitbrain.harness.history.history import Call, History
@@ -123,6 +124,8 @@ def find_fates(history: History, events: Sequence[Any], at_ends: Sequence[AtEnd]
     else:
         return Fates()
     fates = _find_element_fates(history, contents, _find_rival_primaries(events))
+    if find_behind_event(events):  # what an application still showed in the final phase came from its cache
+        fates.lost = [write._replace(shown_at=write.call.time) if write.shown_at >= final_start else write for write in fates.lost]
     fates.lost = [_apply_window(write, incomplete[0]) for write in fates.lost if _is_counted(write, incomplete[0])]
     return fates
 

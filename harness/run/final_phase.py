@@ -176,7 +176,6 @@ class FinalPhase:
             self._events.emit(LATE_WAIT_EVENT, {"is_over": True})
         if self._wait is not None:
             self._events.emit("final-reads", msgspec.to_builtins(self._wait))
-        self._report_doubles_coverage()
 
     async def read_again(self, interpreter: Interpreter) -> None:
         """Do all final reads once more, without waiting for anything."""
@@ -240,8 +239,10 @@ class FinalPhase:
             return WriteDoubt(INCOMPLETE, says, f"outlast the transaction timeout, as with --final-wait {SUGGESTED_WAIT_S:g}", keys)
         return None
 
-    def _report_doubles_coverage(self) -> None:
-        """Record whether the final reads would have shown a doubled write."""
+    def report_doubles_coverage(self) -> None:
+        """Record whether the final reads would have shown a doubled write. Call this after the last of them."""
+        if self._outages is None:  # there were none
+            return
         target = self._running.target
         reason = target.explain_unseen_doubles(self._workload.name) if isinstance(target, MayDoubleWrites) else None
         if reason:

@@ -560,6 +560,7 @@ class LoadDriver:
         await self.final.read(interpreter, outage_s)
         read_again = partial(self.final.read_again, interpreter)
         await self.hidden_losses.search(Reader(self.workload.context.nodes, self._make_sampling_workers, read_again), self.stop)
+        self.final.report_doubles_coverage()
         if not self.stop.is_set():
             await self.rejoins.probe_last_time()
 

@@ -60,7 +60,8 @@ def test_copy_is_restarted_and_its_loss_is_exact(tmp_path, monkeypatch):
     stack = Stack(monkeypatch, 2)
     results, _ = run_drill(tmp_path, api_fails, compose_files=["compose.yaml"])
     assert results.broken == ["lost-write"]
-    assert results.availability[0].lost == len(stack.hidden)
+    assert [(bool(row.ops), row.lost) for row in results.availability] == [(True, len(stack.hidden))]
+    assert results.fixes
     assert not results.at_end[0].undecided
 
 

@@ -108,7 +108,7 @@ def test_dropped_jobs_are_counted_after_the_backlog(tmp_path):
     with start_project(write_queue_project(tmp_path, job_s=0.06)) as project:
         results = run_drill(tmp_path, project, LIST, "kill", "--final-wait", "30", "--keep-data")
         assert results["broken"] == ["lost-write"]
-        assert count_lost(results) == len(find_lost(tmp_path, project))
+        assert count_lost(results) == results["availability"][-1]["lost"] == len(find_lost(tmp_path, project))
 
 
 def test_cache_of_a_running_project_leaves_the_lost_writes_undecided(tmp_path):
@@ -127,6 +127,6 @@ def test_cache_of_a_copy_is_emptied_and_the_count_is_that_of_sql(tmp_path):
         results = run_drill(tmp_path, file, READ + LIST, "kill", "--keep")
         copy_id = next(event["id"] for event in read_lines(tmp_path, "events.jsonl") if event["event"] == "copy")
         assert results["broken"] == ["lost-write"]
-        assert count_lost(results) == len(find_lost(tmp_path, f"sb-{copy_id}"))
+        assert count_lost(results) == results["availability"][-1]["lost"] == len(find_lost(tmp_path, f"sb-{copy_id}"))
     finally:
         run_splitbrain(tmp_path, "heal", "--compose", file)
