@@ -86,7 +86,7 @@ RunTarget = Annotated[
 ]
 Nemesis = Annotated[
     list[str],
-    value("FAULTS", "Each ordinary failure alone (assess), episodes (default, or default,-power), or random faults (partition,kill)."),
+    value("FAULTS", "Single failures (assess), episodes (default, or default,-power), or random faults (partition,kill)."),
 ]
 Schedule = Annotated[
     str,

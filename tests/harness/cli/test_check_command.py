@@ -16,6 +16,9 @@ STALE = [*VALID[:2], (0, "invoke", "write", 2), (0, "ok", "write", 2), (0, "invo
 LOST = [(0, "invoke", "add", 1), (0, "ok", "add", 1), (0, "invoke", "read", None), (0, "ok", "read", [])]
 UNREAD = [(0, "invoke", "add", 1), (0, "ok", "add", 1)]
 FIELDS = {
+    "assessment",
+    "assessed",
+    "parts",
     "schema",
     "path",
     "valid",

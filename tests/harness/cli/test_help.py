@@ -99,7 +99,7 @@ def test_each_option_of_run_is_on_the_page_of_a_mode(read_help):
     assert set().union(*(shown[mode] for mode in MODES)) == shown["all"]
     for name, mode in MODES.items():
         assert set(re.findall(r"--\w[\w-]*", " ".join(mode.examples))) <= shown[name]
-    for option, modes in {"--accept": {"recording"}, "--nodes": {"start", "ssh"}, "--context": {"pods", "scenarios"}}.items():
+    for option, modes in {"--restore": {"recording"}, "--nodes": {"start", "ssh"}, "--context": {"pods", "scenarios"}}.items():
         assert {mode for mode in MODES if option in shown[mode]} == modes
     assert {mode for mode in MODES if "--yes" in shown[mode]} == {"recording", "containers", "pods", "url"}
     assert read_help("run", "URL") == read_help("run", "url")
