@@ -60,6 +60,7 @@ _FATAL = _compile_any(
     r"\[ERROR\] (?:\[\S+\] )*Aborting$",  # MySQL
     r"# (?:Bad file format reading|Unexpected end of file reading|Internal error in RDB|Wrong RDB checksum|Wrong signature)",  # Redis
     r"# .*(?:Exiting(?:\.\.\.| now\.|\.)|[Aa]borting\.?)$",
+    r'"level":60,|^APPLICATION FAILED TO START$',  # pino, Spring Boot
     r"Error starting agent: |\bBOOT FAILED$|^ERROR Unable to ",  # Consul, RabbitMQ, MinIO
     r"[Ee]xception in initAndListen|: error while loading shared libraries: ",  # MongoDB, the dynamic linker
 )
@@ -71,10 +72,11 @@ _SURVIVED = _compile_any(
 )
 _DUMPED = re.compile(r"""\t| +(?:at |["']?\w+["']?: )""")  # a frame, a field of an object, or the rest of a statement
 _AFTER_ERRORS = re.compile(r"Aborting$|Fatal [Aa]ssertion|Please read the documentation")  # the errors before it have the reason
-_BANNER = re.compile(r"[\W_]*(?:[A-Z]+[\W_]+)*(?:PANIC|FATAL|ERROR|FAILED|(?i:fatal error|panic))(?: \(\w+ [\d.]+\))?[\W_]*")
+_BANNER = re.compile(r"[\W_]*(?:[A-Z]+[\W_]+)*(?:PANIC|FATAL|ERROR|FAILED(?: TO START)?|(?i:fatal error|panic))(?: \(\w+ [\d.]+\))?[\W_]*")
 _LETTER = re.compile(r"[^\W\d_]")
 _EXCEPTION = re.compile(r"\s*(?:Uncaught )?[\w.$]*(?:Exception|[Ee]rror)\b[\w$]*(?: \[\w+\]| \(\w+\))?(?::|$)")
 _RUBY_EXCEPTION = re.compile(r"\S+\.rb:\d+:in .*: .* \([A-Z][\w:]*\)$")
+_ELIXIR_EXCEPTION = re.compile(r"\*\* \([A-Z][\w.]*\) \S")
 _PYTHON_FRAME = re.compile(r'^ +File "(?:[^"]*/)?([^"/]+)", line (\d+)')
 _FRAME = re.compile(r"\s+at (?:\S+\(|.*:\d+:\d+|.* \((?:<anonymous>|native)\))")  # of Java, .NET or Node.js
 _CAUSE = re.compile(r"Caused by: | +---> | +\[cause\]: ")  # likewise
@@ -213,7 +215,7 @@ def _find_last_exception(lines: Sequence[str], positions: range) -> CrashLine | 
             continue
         elif python_frame:
             last, python_frame = (position, python_frame), ""
-        elif _has_frames(lines, position) or _RUBY_EXCEPTION.match(line):
+        elif _has_frames(lines, position) or _RUBY_EXCEPTION.match(line) or _ELIXIR_EXCEPTION.match(line):
             last = (position, "")
     return None if last is None else _read_crash(lines, *last)
 

@@ -50,12 +50,22 @@ _POSTGRES_CHILD = r'(?:[\w -]+|background worker "[^"]*") \(PID \d+\) '
 _MYSQL = r"\S*(?:mysqld|mariadbd) got signal "
 _REDIS = r"(?:Redis|Valkey|valkey|KeyDB) \S+ crashed by signal: "
 _GUNICORN = r"Worker \(pid:\d+\) was sent "
+_PHP_FPM = r"\[pool [^\]]+\] child \d+ exited on signal "
+_APACHE = r"AH0005[12]: child pid \d+ exit signal [\w ]+ \("
+_UWSGI = r"DAMN ! worker \d+ \(pid: \d+\) died, killed by signal "
+_PM2 = r"PM2 log: App \[[^\]]+\] exited with code "
 _NGINX = r"\d+#\d+: worker process \d+ exited on signal "
 
 
 def _make_shell_format(death: Death, phrase: str) -> SignFormat:
     """Return the format in which bash, or else dash and ash, report a dead child."""
     return SignFormat(death, phrase, rf"\S+: line \d+: +\d+ {phrase}\b|{phrase}(?: \(core dumped\))?$", origin=BARE)
+
+
+def _make_signal_formats(word: str, before_number: str) -> Iterator[SignFormat]:
+    """Yield the formats of a parent that names the signal by its number. It may have sent SIGKILL itself, to a slow worker."""
+    yield SignFormat(Death.TRAPPED, word, before_number + _TRAP_NUMBER)
+    yield SignFormat(Death.ABORTED, word, rf"{before_number}6\b")
 
 
 _PARENT_FORMATS = (
@@ -71,8 +81,13 @@ _PARENT_FORMATS = (
     SignFormat(Death.TRAPPED, "Worker ", rf"{_GUNICORN}(?:{_TRAP_NAME}|code 139)"),
     SignFormat(Death.TRAPPED, "Worker ", rf"Worker with pid \d+ was terminated due to signal {_TRAP_NUMBER}"),
     SignFormat(Death.KILLED, "Worker ", rf"{_GUNICORN}(?:SIGKILL|SIGABRT|code 134)"),  # gunicorn aborts slow workers itself
-    SignFormat(Death.TRAPPED, "exited on signal", rf"{_NGINX}{_TRAP_NUMBER}"),
-    SignFormat(Death.ABORTED, "exited on signal", rf"{_NGINX}6\b"),
+    SignFormat(Death.TRAPPED, "PM2 log", rf"{_PM2}\[\d+\] via signal \[{_TRAP_NAME}"),
+    SignFormat(Death.ABORTED, "PM2 log", rf"{_PM2}\[\d+\] via signal \[SIGABRT"),
+    SignFormat(Death.UNNAMED, "PM2 log", rf"{_PM2}\[[1-9]"),
+    *_make_signal_formats("exited on signal", _NGINX),
+    *_make_signal_formats("exited on signal", _PHP_FPM),
+    *_make_signal_formats("exit signal", _APACHE),
+    *_make_signal_formats("DAMN", _UWSGI),
     *(_make_shell_format(Death.TRAPPED, phrase) for phrase in _TRAP_PHRASES),
     _make_shell_format(Death.ABORTED, "Aborted"),
     _make_shell_format(Death.UNNAMED, "Killed"),
@@ -96,6 +111,8 @@ _SERVER_FORMATS = (
 _RUNTIME_FORMATS = (
     SignFormat(Death.ABORTED, "Assertion ", r"[^\s:]+: [^\s:]+:\d+: .*: Assertion `.*' failed\.$|Assertion failed: .* \(\S+: \S+: \d+\)$"),
     SignFormat(Death.ABORTED, "terminate called", r"terminate called (?:after throwing an instance of '|without an active exception)"),
+    SignFormat(Death.ABORTED, "double free", r"free\(\): double free detected in tcache|double free or corruption \(\S+\)$"),  # glibc
+    SignFormat(Death.ABORTED, "detected ***", r"\*\*\* [\w ]+ detected \*\*\*: .*terminated$"),
     SignFormat(Death.ABORTED, "AddressSanitizer", r"==\d+==ERROR: AddressSanitizer: "),
     SignFormat(Death.ABORTED, "panic: ", r"panic: ", then=_GO_TRACE),
     SignFormat(Death.ABORTED, "fatal error: ", r"fatal error: ", then=_GO_TRACE),
@@ -104,11 +121,16 @@ _RUNTIME_FORMATS = (
     SignFormat(Death.TRAPPED, " at pc=", rf"# +{_TRAP_NAME} \(0x\w+\) at pc="),  # Java
     SignFormat(Death.ABORTED, "Internal Error", r"# +Internal Error \(.*\), pid=\d+"),
     SignFormat(Death.ABORTED, "Terminating due", r"Terminating due to java\.lang\.OutOfMemoryError"),
+    SignFormat(Death.KILLED, "insufficient memory", r"# There is insufficient memory for the Java Runtime Environment to continue"),
+    SignFormat(Death.TRAPPED, "[BUG]", r"\S+: \[BUG\] (?:Segmentation fault|Bus Error|Illegal instruction) at 0x"),  # Ruby
     SignFormat(Death.ABORTED, "Fatal Python", r"Fatal Python error: ", then=r"(?:.*\n)*?(?:Current thread|Thread) 0x"),
     SignFormat(Death.ABORTED, "Kernel pid", r"Kernel pid terminated \(\w+\) \("),  # Erlang
+    SignFormat(Death.KILLED, "_alloc: Cannot", r"\w+_alloc: Cannot (?:re)?allocate \d+ bytes of memory"),
     SignFormat(Death.ABORTED, "Unhandled exception. ", r"Unhandled exception\. [\w.]+", then=r"(?:.*\n)*?   at "),  # .NET
+    SignFormat(Death.ABORTED, "Stack overflow.", r"Stack overflow\.$", then=r"(?:.*\n)*?   at "),
     SignFormat(Death.ABORTED, "JavaScript heap", r"FATAL ERROR: .* JavaScript heap out of memory$"),
     SignFormat(Death.POSSIBLE, "Node.js v", r"Node\.js v[\d.]+$"),  # ends an uncaught exception, but may also be a greeting
+    SignFormat(Death.ABORTED, "fatal runtime", r"fatal runtime error: "),  # Rust
     SignFormat(Death.ABORTED, "panicked at", r"thread 'main' (?:\(\d+\) )?panicked at .*\.rs:\d+"),
     SignFormat(Death.POSSIBLE, "panicked at", r"thread '[^']*' (?:\(\d+\) )?panicked at "),
     SignFormat(Death.POSSIBLE, 'thread "main"', r'Exception in thread "main" '),

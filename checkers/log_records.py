@@ -24,6 +24,7 @@ _LEVEL_NAMES = {
     ECHO: ("statement", "detail", "context", "query", "hint", "location"),
 }
 _LEVELS = {name: level for level, names in _LEVEL_NAMES.items() for name in names}
+_NUMBERED_LEVELS = {10: INFO, 20: INFO, 30: INFO, 50: ERROR, 60: FATAL}  # of pino and Bunyan
 _LEVEL_FIELDS = ("level", "log.level", "@level", "severity", "s")
 _MESSAGE_FIELDS = ("msg", "message", "@message")
 _DETAIL_FIELDS = ("error", "err", "error.type", "error.message", "attr")
@@ -31,10 +32,12 @@ _DETAIL_FIELDS = ("error", "err", "error.type", "error.message", "attr")
 _TIME = r"(?:\d{4}[-/.]\d\d[-/.]\d\d|\d{6})[T ,] ?\d?\d:\d\d:\d\d[\d.,:+Z-]*"
 _LEVEL = r"(?P<level>(?i:fatal|ftl|panic|crit(?:ical)?|emerg|alert|err(?:or)?|warn(?:ing)?|wrn|info?|note|notice|system|debug|dbg|trace))"
 _POSTGRES_LEVEL = r"(?P<level>LOG|ERROR|FATAL|PANIC|WARNING|NOTICE|INFO|DEBUG|STATEMENT|DETAIL|CONTEXT|QUERY|HINT|LOCATION)"
+_SYSLOG_PREFIX = r"\w{3} [ \d]\d [\d:]{8} \S+ postgres\[\d+\]: "
 _POSTGRES_FORMATS = (
     # `log_line_prefix` is free. But one with prose, a quotation mark or a level belongs to another program, which quotes PostgreSQL.
     re.compile(
-        r"""(?!\t|[A-Za-z][a-z]+:? )(?:(?!["']|INFO|WARN|DEBUG|(?i:error|exception|failed)).){0,200}?"""
+        rf"(?:{_SYSLOG_PREFIX})?(?!\t|[A-Za-z][a-z]+(?:: | (?!{_TIME})))"
+        r"""(?:(?!["']|INFO|WARN|DEBUG|(?i:error|exception|failed)).){0,200}?"""
         rf"{_POSTGRES_LEVEL}:  (?:[0-9A-Z]{{5}}: )?(?P<message>.*)"
     ),
     re.compile(rf'{_TIME} [\w+-]+,.{{0,300}}?,{_POSTGRES_LEVEL},[0-9A-Z]{{5}},"(?P<message>(?:[^"]|"")*)'),  # csvlog
@@ -44,6 +47,11 @@ _PREFIXES = (
     re.compile(rf"{_TIME} \[ \d+ \] \{{[^}}]*\}} <(?P<level>\w+)> (?:\w*: )?"),  # ClickHouse
     re.compile(rf"{_TIME} (?P<level>[CFEWNID]) (?:\| |\S+ +\[[^\]]*\] )"),  # etcd 3.4, MongoDB 4.2
     re.compile(r"(?P<level>[FEWI])\d{4,8} \d\d:\S+ +(?:\w+ )?"),  # glog
+    re.compile(rf"\[\d\d-\w{{3}}-\d{{4}} [\d:.]+\] {_LEVEL}: "),  # PHP-FPM
+    re.compile(r"\[\w{3} \w{3} [\d :.]+\] \[\w+:(?P<level>\w+)\] \[pid [^\]]*\] "),  # Apache
+    re.compile(rf'(?:time|ts|t)="?{_TIME}"? level={_LEVEL} '),  # logfmt
+    re.compile(rf"{_TIME} - [\w.]+ - {_LEVEL} - "),  # Python
+    re.compile(r"(?:\[[^\]]*\] )?(?P<level>INFO|DEBUG)[: ] *"),  # Python and Java without a time
     re.compile(  # a time, threads and processes, a level, and MySQL's or Erlang's tags
         rf"(?:\[\d+\] )?\[?{_TIME}(?: [+-]\d{{4}}| UTC)?\]? ?(?:(?:\d+|-|\[[^\]]*\]) ){{0,3}}?"
         rf"\[?{_LEVEL}\b ?[\]:]* *(?:\[MY-\d+\] \[\w+\] |<[\d.]+> ?)?"
@@ -94,8 +102,13 @@ def _parse_json(line: str) -> LogRecord | None:
         return None
     if severity := _get_text(fields, ("error_severity",)):
         return _make_postgres_record(severity, message)
-    level = _LEVELS.get(_get_text(fields, _LEVEL_FIELDS).lower(), "")
-    return LogRecord(level, ": ".join([message, *details])[:MAX_LINE_CHARS])
+    return LogRecord(_read_level(fields), ": ".join([message, *details])[:MAX_LINE_CHARS])
+
+
+def _read_level(fields: Mapping[str, Any]) -> str:
+    if isinstance(fields.get("level"), int):
+        return _NUMBERED_LEVELS.get(fields["level"], "")
+    return _LEVELS.get(_get_text(fields, _LEVEL_FIELDS).lower(), "")
 
 
 def _get_text(fields: Mapping[str, Any], names: tuple[str, ...]) -> str:

@@ -225,3 +225,30 @@ def test_the_crash_of_a_leaving_member_is_stated_but_is_no_violation(tmp_path, c
 def test_a_fatal_level_of_one_letter_is_recognized():
     line = "2026-01-01 10:00:33.866 [133] main/103/init.lua F> transaction rolled back during snapshot recovery"
     assert "snapshot recovery" in find_crash_line([*HARMLESS, line, *DUMP]).quote
+
+
+@pytest.mark.parametrize(
+    "harmless",
+    [
+        'time="2026-03-01T10:00:00Z" level=info msg="installed a SIGSEGV handler"',
+        "INFO:root:no fatal error so far",
+        "2026-03-01 10:00:00,100 - shop.api - INFO - a ticket has the priority CRITICAL",
+        "[main] INFO shop.Api - handling SIGSEGV",
+        '{"level":30,"msg":"a ticket has the priority CRITICAL"}',
+    ],
+)
+def test_a_line_of_a_harmless_level_does_not_hide_the_reason(harmless):
+    assert "no leader" in find_crash_line([harmless, "served", "FATAL no leader"]).quote
+
+
+@pytest.mark.parametrize(
+    "output",
+    [
+        "** (RuntimeError) no leader\n    (shop 0.1.0) lib/shop.ex:3: Shop.run/0",
+        '{"level":60,"time":1,"msg":"no leader"}',
+        "*****\nAPPLICATION FAILED TO START\n*****\n\nDescription:\n\nThere is no leader.",
+    ],
+    ids=["elixir", "pino", "spring"],
+)
+def test_the_reason_of_an_application_is_quoted(output):
+    assert "no leader" in find_crash_line(output.splitlines()).quote
