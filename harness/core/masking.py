@@ -54,7 +54,7 @@ _IN_OPTION = (  # an option's value has no surrounding text, so its password may
 )
 _NOT_A_PASSWORD = re.compile(r"\$\$?(?:\{\w+\}|[A-Z_]+)|" + re.escape(MASK_IN_COMMAND))
 _JSON_STRING = re.compile(r'"(?:[^"\\\n]|\\.)*+"?')
-_WORD_START = r"(?:(?<![\w-])|(?<=\W-p))"  # MySQL's option has no space before its password
+_WORD_START = r"(?:(?<![\w-])|(?<=\W-p)|(?<=\\[nrt])|(?<=%[0-9A-Fa-f]{2}))"  # also after MySQL's option, and after an escape
 _ORDINARY = re.compile(r".{,5}|[a-z_-]{,11}|[A-Z_]{,11}|[\d.]+")  # a short secret, a word or a number; any other secret is distinctive
 _NAME = re.compile(r'[^\s=@"]*')  # a key, an address or another name, as opposed to a sentence
 

@@ -14,7 +14,9 @@ from splitbrain.harness.core.password_syntax import find_stated_passwords, is_ha
 MIN_SECRET_LENGTH = 4
 MAX_FILE_BYTES = 1 << 18
 SECRETS_FOLDER = "/run/secrets"
-SETTINGS_FILE = re.compile(r"[\w./-]*\.(?:conf|cnf|cfg|ini|ya?ml|json|toml|hcl|properties|env|acl|sh|sql)")
+SETTINGS_FILE = re.compile(
+    r"[\w./-]*\.(?:conf|cnf|cfg|ini|ya?ml|json|toml|hcl|properties|env|acl|sh|sql|xml|pgpass)|/docker-entrypoint-initdb\.d/[\w.-]+\.js"
+)
 NAME_ENDINGS = ("user", "username", "name", "db", "database", "host", "hostname", "scope")
 _COMMENT = re.compile(r"^[ \t]*#.*", re.MULTILINE)
 
@@ -74,6 +76,9 @@ def _list_candidates(settings: Settings) -> Iterator[str]:
     for name, value in settings.variables.items():
         if is_secret_name(name):
             yield value
+            yield value.strip("\"'")  # Compose keeps the quotes of `- NAME="x"`, and a script may drop them
+        if name.endswith("_PASSWORDS"):
+            yield from value.split(",")
         if name.endswith(("_AUTH", "_CREDENTIALS")):
             yield from re.split("[:/]", value, maxsplit=1)[1:]  # after the user's name
         yield from _search_text(value)

@@ -14,7 +14,8 @@ from splitbrain.harness.store.files import mask_files
 
 WORD = "Made1Up"
 NAMES = """DB_PASSWORD PGPASSWORD MYSQL_PWD RABBITMQ_DEFAULT_PASS REDISCLI_AUTH SECRET_KEY_BASE Jwt__SigningKey apiKey AWS_SECRET_ACCESS_KEY
-RABBITMQ_ERLANG_COOKIE spring.datasource.password PGPASSWORD_SUPERUSER VAULT_TOKEN DB_PW"""
+RABBITMQ_ERLANG_COOKIE spring.datasource.password PGPASSWORD_SUPERUSER VAULT_TOKEN DB_PW SECRETKEY VAULT_DEV_ROOT_TOKEN_ID
+CONSUL_GOSSIP_KEY AIRFLOW__CORE__FERNET_KEY RELEASE_COOKIE"""
 STATEMENTS = [
     "postgres://app:{}@db/shop",
     "jdbc:mysql://db/x?password={}&ssl=1",
@@ -31,6 +32,24 @@ STATEMENTS = [
     "user app on >{} ~* +@all",
     "superuser:\n  username: app\n  password: {} # change it\n",
     '{{"user":"app","password":"{}"}}',
+    "curl -ku 'admin:{}' localhost",
+    "etcdctl --user=root:{} get a",
+    'curl -H "Authorization: Bearer {}" localhost',
+    "rabbitmqctl add_user app {}",
+    "mc alias set local http://minio:9000 app {}",
+    "sqlcmd -S db -U sa -P {}",
+    "cqlsh -u app -p {}",
+    "mysql -u root \\\n  -p{}",
+    "<password>{}</password>",
+    "db:5432:*:app:{}",
+    "users = [{{user: app, password: {}}}]",
+    "users:\n  - password: {}",
+    "sentinel sentinel-pass {}",
+    "primaryauth {}",
+    "wsrep_sst_auth=root:{}",
+    "user default on sanitize-payload >{} ~*",
+    "export PGPASSWORD=${{GIVEN:-{}}}",
+    "SET PASSWORD FOR app = PASSWORD('{}')",
     "CREATE ROLE app PASSWORD '{}';",
 ]
 
@@ -66,6 +85,13 @@ def test_a_reference_to_a_password_is_no_secret(statement):
         "PASSWORD_MIN_LENGTH=1000",
         "DB_PASSWORD_FILE=/keys/db",
         "ETCD_INITIAL_CLUSTER_TOKEN=etcd-cluster",
+        "ETCD_AUTH_TOKEN=simple",
+        "KAFKA_SSL_CLIENT_AUTH=requested",
+        "TOKEN_BUCKET_RATE=1000",
+        "MAX_OUTPUT_TOKENS=4096",
+        "SECRET_MANAGER_REGION=us-east-1",
+        "PASSWORD_HASHER=bcrypt",
+        "ARGS=docker run --user 1000:1000 shop",
         "PWD=/shop",
         "CACHE_BYPASS=always",
         "TOKENIZER=standard",
@@ -82,6 +108,22 @@ def test_a_password_may_begin_with_a_dollar():
     assert find_secrets(Settings(variables={"PASSWORD": "$ecret"}, commands=[["sh", "-c", "db --password $word"]])) == {"$ecret"}
 
 
+@pytest.mark.parametrize(("name", "value"), [("PASSWORD", f'"{WORD}"'), ("ZOO_SERVER_PASSWORDS", f"Other2One,{WORD}")])
+def test_a_password_is_found_in_quotes_and_in_a_list(name, value):
+    assert WORD in find_secrets(Settings(variables={name: value}))
+
+
+@pytest.mark.parametrize("path", ["/etc/clickhouse-server/users.xml", "/root/.pgpass", "/docker-entrypoint-initdb.d/users.js"])
+def test_files_that_define_users_are_read(path):
+    assert Settings().is_worth_reading(path)
+
+
+@pytest.mark.parametrize("line", ["Authorization: Basic {}", '{{"authorization":"Bearer {}"}}', "{{ authorization: 'Basic {}' }}"])
+def test_a_logged_authorization_header_is_masked(line):
+    assert mask_output(line.format("YXBwOk1hZGUxVXA=")) == line.format("***")
+    assert mask_output(line.format("authentication failed")) == line.format("authentication failed")
+
+
 def escape_as_go(text):
     return json.dumps(text).replace("&", r"\u0026")
 
@@ -93,7 +135,7 @@ def test_an_argument_is_masked_however_it_is_escaped(form):
     assert mask_output(form(secret)).strip("\\\"'") == "***"
 
 
-@pytest.mark.parametrize("line", ["sesame", "\x1b[31msesame\x1b[0m", "mysql -psesame", "auth:sesame"])
+@pytest.mark.parametrize("line", ["sesame", "\x1b[31msesame\x1b[0m", "mysql -psesame", "auth:sesame", r'"a\nsesame"', "app%3Asesame%40db"])
 def test_an_ordinary_word_is_masked_in_output(line):
     register_secrets(["sesame"])
     assert "sesame" not in mask_output(line)
