@@ -162,7 +162,11 @@ def _list_limits(results: Results, assessed: Assessed) -> Iterator[Reason]:
             yield Reason(code, f'"{finding.name}" fails nothing', finding.accepted or "the service is a cache")
         if lacks_only_time(row):
             yield Reason(EPISODES_UNDECIDED, f"the episodes found nothing in {row.service}, but were too short for a verdict")
-        yield from (reason for reason in results.parts[row.part].reasons if reason.code == "loss-accepted" and row.valid is True)
+        own = results.parts[row.part]
+        if own.valid is True:
+            yield from own.reasons
+        elif row.valid is True:
+            yield from (reason for reason in own.reasons if reason.code == "loss-accepted")
     yield from (_describe_absence(part) for part in assessed.not_played if not part.is_missing)
 
 

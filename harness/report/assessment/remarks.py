@@ -25,8 +25,9 @@ from splitbrain.harness.report.assessment.rows import (
 )
 from splitbrain.harness.report.broken_containers import describe_broken_containers
 from splitbrain.harness.report.fault_costs import describe_accepted_loss
+from splitbrain.harness.report.headline import REST_LABEL
 from splitbrain.harness.report.outline import Part
-from splitbrain.harness.report.summary import COPY_LABEL, NEXT_STEP_LABEL, describe_standing, describe_system
+from splitbrain.harness.report.summary import COPY_LABEL, NEXT_STEP_LABEL, SHOWN_ELSEWHERE, describe_standing, describe_system
 from splitbrain.harness.report.violations import describe_types, find_losing_fault, rank_violations
 from splitbrain.harness.store.accepted_rows import LOST_WRITE, OUTAGE_TYPES
 from splitbrain.harness.store.assessed_rows import AssessedRow, RowFinding
@@ -45,6 +46,7 @@ def describe_findings(results: Results) -> Iterator[Part]:
     assessed = get_assessed(results)
     yield "found", _collect(results, _describe_violations)
     yield "undecided", _collect(results, _describe_doubts)
+    yield REST_LABEL, _collect(results, _describe_remarks)
     yield "accepted", _collect(results, _describe_accepted)
     caches = [service for service in assessed.services if service.cache]
     yield "cache", [f"{cache.name} has {cache.cache}, so its losses fail nothing; with --max-loss 0s they do" for cache in caches]
@@ -144,6 +146,13 @@ def _describe_beyond_table(row: AssessedRow, own: Results) -> str:
 
 def _describe_doubts(row: AssessedRow, own: Results) -> list[str]:
     return [] if lacks_only_time(row) else [reason.describe() for reason in row.reasons]
+
+
+def _describe_remarks(row: AssessedRow, own: Results) -> list[str]:
+    """Return what qualifies a valid part, without the details, which differ between the rows."""
+    if own.valid is not True:
+        return []
+    return [reason.headline for reason in own.list_reasons() if reason.code not in SHOWN_ELSEWHERE]
 
 
 def _describe_accepted(row: AssessedRow, own: Results) -> Iterator[str]:

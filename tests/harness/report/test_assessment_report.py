@@ -11,6 +11,7 @@ import splitbrain as sb
 from splitbrain.harness.cli.commands.heal_scope import select_run
 from splitbrain.harness.cli.stored_verdict import choose_history_run
 from splitbrain.harness.core.fixes import Fix, Override
+from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.report.assessment.folder import finish_folder
 from splitbrain.harness.report.assessment.rows import UNTIL_BACK, format_progress, format_table
 from splitbrain.harness.report.kinds import make_report
@@ -197,3 +198,12 @@ def test_the_page_begins_with_the_table_and_keeps_names_as_text(tmp_path, has_hi
 def test_serve_shows_the_whole_assessment(weak, url):
     body = get(weak.folder.parent, url.format(weak.folder.name))
     assert make_report(weak.results).describe_headline() in body.decode()
+
+
+def test_a_remark_on_valid_rows_is_shown_once(tmp_path):
+    assessment = SimulatedAssessment(tmp_path).play("primary-stop").play("primary-kill")
+    for name, part in assessment.parts.items():
+        part.set_reasons(Reason("application-restarted", "api restarted by itself", name))
+    results = finish(assessment)
+    assert "".join(text for _, text in make_report(results).list_parts()).count("api restarted by itself") == 1
+    assert results.valid is True and "application-restarted" in {reason.code for reason in results.reasons}
