@@ -47,6 +47,8 @@ def _rule(end: ProcessEnd, allowed: set[Ruling], scene: CrashScene) -> Ruling:
     """`allowed` has the ruling that each fault asks for, of those under which the node may exit."""
     if Ruling.NOTHING in allowed:
         return Ruling.NOTHING
+    if end.signs and end.death is Death.KILLED and _is_too_recent(end, scene):
+        return Ruling.NOTHING
     if end.death is not Death.TRAPPED and (allowed or _is_being_ended(end, scene)):
         if end.signs and end.death is not Death.ABORTED:
             return Ruling.NOTHING
@@ -58,10 +60,17 @@ def _rule(end: ProcessEnd, allowed: set[Ruling], scene: CrashScene) -> Ruling:
     return Ruling.FINDING
 
 
+def _is_too_recent(end: ProcessEnd, scene: CrashScene) -> bool:
+    """A run in progress stores its faults and its probes a little later than its logs."""
+    return scene.is_unfinished and bool(scene.events[-1]["time"] < end.time + NOTICING_NS)
+
+
 def _is_being_ended(end: ProcessEnd, scene: CrashScene) -> bool:
     """A fault ends a node's processes one after the other, so a parent may still log the death of its child."""
     if not end.signs:  # the cluster does not report the exits that it has caused
         return False
+    if end.death is not Death.ABORTED and scene.is_being_handled(end.node, end.time):
+        return True
     for fault in scene.list_endings(end.node):
         injected, lifted = fault.certain
         has_failed = not fault.in_place and injected > fault.start  # otherwise it is in place, or still being injected
@@ -74,8 +83,7 @@ def _is_being_ended(end: ProcessEnd, scene: CrashScene) -> bool:
 
 def _rule_on_application(end: ProcessEnd, scene: CrashScene) -> Ruling:
     if not scene.was_database_down(end.time):
-        lacks_probes = scene.is_unfinished and scene.events[-1]["time"] < end.time + NOTICING_NS  # they are stored in batches
-        return Ruling.NOTHING if end.may_restart and lacks_probes else Ruling.FINDING
+        return Ruling.NOTHING if end.may_restart and _is_too_recent(end, scene) else Ruling.FINDING
     if not end.may_restart:
         return Ruling.UNRESTARTED if "restarts" in end.event else Ruling.FINDING  # not every cluster records restarts
     if scene.has_served(end.node, end.time + BURST_NS):  # the old process's last answers may arrive after its end

@@ -91,6 +91,26 @@ class CrashScene:
         """Return the faults that ended the node's processes."""
         return self._endings[node]
 
+    def is_being_handled(self, node: str, time: int) -> bool:
+        """Return whether the run may have been killing the node at this time.
+
+        Any fault on it may do so while it is injected or healed, as an upgrade does. The final phase restarts an application.
+        """
+        if node in self.application_nodes and any(phase.name == "final" and phase.start <= time for phase in self._context.phases):
+            return True
+        for fault in self.faults:
+            injected, lifted = fault.certain
+            is_still_injecting = not fault.in_place and injected == fault.start  # only its completion names the nodes
+            if is_still_injecting and fault.start <= time:
+                return True
+            if node not in get_affected_nodes(fault.value) or fault.value.get("pairs"):
+                continue
+            if fault.start <= time <= injected + BURST_NS:
+                return True
+            if lifted is not None and lifted <= time and _overlaps(fault, time - BURST_NS, time):
+                return True
+        return False
+
     def has_served(self, node: str, begin: int, end: int = FOREVER) -> bool:
         """Return whether an operation on the node succeeded between two times."""
         return _has_between(self._successes[node], begin, end)

@@ -247,3 +247,22 @@ def test_exits_that_are_reported_together_keep_their_own_reasons(run, check):
         run.emit(10, "unexpected-exit", node="n1", code=code, restarts=True, ended_wall_ns=to_ns(ended_at), closed_wall_ns=to_ns(ended_at))
     anomalies = check((7.9, OUTPUT["go-vote"])).anomalies
     assert [(each.witness["code"], "line" in each.witness) for each in anomalies] == [(0, False), (2, True)]
+
+
+@pytest.mark.parametrize(("at", "expected"), [(5.1, CLEAN), (7, FOUND), (9.1, CLEAN)])
+def test_any_fault_may_kill_its_node_while_it_is_injected_or_healed(run, check, at, expected):
+    run.inject("upgrade", 5, 9, nodes=["n1"])
+    assert summarize(check((at, f"{PG}FATAL:  terminating connection due to unexpected postmaster exit"))) == expected
+
+
+def test_a_kill_that_has_not_named_its_nodes_yet_does_not_stop_the_run(run, check):
+    run.add_call(5, 6, "nemesis:9", "kill", {"target": "primary"})
+    run.ops.pop()
+    assert summarize(check((5.8, KILLED))) == CLEAN
+    assert summarize(check((4, KILLED))) == FOUND
+
+
+@pytest.mark.parametrize(("at", "expected"), [(20, FOUND), (33.5, CLEAN)])
+def test_the_final_phase_may_restart_an_application(run, check, at, expected):
+    run.emit(0, "nodes", nodes=["n1", "n2"], serving=["n2"]).emit(0, "behind", nodes=["n1"])
+    assert summarize(check((at, "[2026-03-01 10:00:00 +0000] [1] [ERROR] Worker (pid:8) was sent SIGKILL!"))) == expected
