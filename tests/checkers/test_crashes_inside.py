@@ -266,3 +266,18 @@ def test_a_kill_that_has_not_named_its_nodes_yet_does_not_stop_the_run(run, chec
 def test_the_final_phase_may_restart_an_application(run, check, at, expected):
     run.emit(0, "nodes", nodes=["n1", "n2"], serving=["n2"]).emit(0, "behind", nodes=["n1"])
     assert summarize(check((at, "[2026-03-01 10:00:00 +0000] [1] [ERROR] Worker (pid:8) was sent SIGKILL!"))) == expected
+
+
+@pytest.mark.parametrize(("at", "output"), [(7, SEGFAULT), (7, PANIC), (20, KILLED)])
+def test_a_managers_order_explains_only_the_kills_just_after_it(check, at, output):
+    assert summarize(check((6, f"{PG}LOG:  received immediate shutdown request"), (at, output))) == FOUND
+
+
+def test_a_machine_without_memory_does_not_excuse_a_segmentation_fault(run, check):
+    run.emit(8, "overloaded", lacks=MEMORY, since=to_ns(5))
+    assert summarize(check((7, SEGFAULT))) == FOUND
+
+
+def test_a_childs_crash_and_a_much_later_exit_are_two(run, check):
+    run.emit(20, "unexpected-exit", node="n1", code=1)
+    assert check((7, SEGFAULT)).counts == {"unexpected-exit": 2}

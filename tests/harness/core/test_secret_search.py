@@ -171,3 +171,17 @@ def test_the_secrets_of_a_compose_file_are_read(tmp_path):
     service = {"secrets": [{"source": name} for name in secrets], "build": {"args": {"NPM_TOKEN": "Made$$2Up"}}}
     register_file_secrets({"services": {"db": service}, "secrets": secrets}, "")
     assert mask("Made1Up Made$2Up Keeper7") == "*** *** Keeper7"
+
+
+def test_a_secret_that_begins_with_another_is_masked_whole():
+    register_secrets([WORD, f"{WORD}AndMore"])
+    assert mask_output(f"{WORD}AndMore") == "***"
+
+
+def test_the_words_of_a_comment_are_no_secrets():
+    assert not find_secrets(Settings(files={"/redis.conf": "# The requirepass option is off.\nport 1\n"}))
+
+
+def test_each_line_of_a_private_key_is_masked():
+    register_settings([Settings(files={"/run/secrets/tls": f"BEGIN PRIVATE KEY\n{WORD * 4}\nEND PRIVATE KEY\n"})])
+    assert mask_output(WORD * 4) == "***"

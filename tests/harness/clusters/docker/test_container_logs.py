@@ -128,3 +128,9 @@ def test_the_engines_log_is_copied_once_and_its_parts_are_joined(tmp_path):
 )
 def test_the_reason_for_a_failed_start_is_quoted_once(log):
     assert quote_reason(log).count("absent") == 1
+
+
+def test_no_line_is_dropped_if_the_engines_clock_is_behind(tmp_path):
+    engine = SimpleNamespace(clock_ahead_s=-30.0, api=SimpleNamespace(logs=lambda *_, **__: [b"1970-01-01T00:00:05Z crash\n"]))
+    LoggedStream(engine, "db", False, LogWriter(tmp_path / "log"), 34).copy(follow=False)
+    assert (tmp_path / "log").read_text() == "00:00:35.000 crash\n"
