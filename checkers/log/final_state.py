@@ -16,8 +16,8 @@ from splitbrain.checkers.log.rules import LOST
 from splitbrain.checkers.transactions.txns import format_value, to_json_value
 from splitbrain.harness.check.losses import Gap, ReadResult
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.check.write_account import EXPIRED, NOT_READ, WriteAccount
-from splitbrain.harness.core.verdict import Anomaly, Reason
+from splitbrain.harness.check.write_account import EXPIRED, NOT_READ, Settled, WriteAccount
+from splitbrain.harness.core.verdict import Anomaly, Reason, TopicLoss
 from splitbrain.harness.core.write_doubts import INCOMPLETE
 from splitbrain.harness.history.history import History
 
@@ -58,16 +58,20 @@ class LogAccount:
                 self.account.add_undecided([records.pop(value).ack for value in list(records) if (key, value) in expired], EXPIRED)
             reported = {value for value in records if (key, value) in passed} if passed else set()
             if key in passes:
-                self._settle_key(key, records, passes[key], reported)
+                settled = self._settle_key(key, records, passes[key], reported)
             else:
-                self._settle_unread_key(key, records, reported)
+                settled = self._settle_unread_key(key, records, reported)
+            if settled.lost:
+                sent = polls.records[key]
+                undecided = settled.undecided | (sent.keys() - records.keys())
+                self.account.at_end.by_topic[str(key)] = TopicLoss(_list_acks(sent, settled.lost), _list_acks(sent, undecided))
 
     def report(self, findings: Findings) -> None:
         """Add the losses that only the final polls show."""
         for record, key_value, lacking in sorted(self._unreported, key=lambda entry: entry[0].call):
             findings.add(LOST, (), partial(_explain_loss, key_value, record, lacking, self._context.is_run), always=True)
 
-    def _settle_key(self, key: Hashable, records: Mapping[Hashable, Record], passes: Sequence[Pass], reported: set[Hashable]) -> None:
+    def _settle_key(self, key: Hashable, records: Mapping[Hashable, Record], passes: Sequence[Pass], reported: set[Hashable]) -> Settled:
         complete = [each for each in passes if each.is_complete]
         shown = {each.node: each.records[key].keys() for each in complete} or {"": passes[0].records[key].keys()}
         lacking = max(complete or passes, key=lambda each: each.highest.get(key, -inf))
@@ -89,8 +93,9 @@ class LogAccount:
         self._unreported += [(record, (key, value), lacking) for value, record in lost.items() if value not in reported]
         if self._context.is_run:  # a file has declared that everything was polled, so what nobody got stays `unseen`
             self.explained.update((key, value) for value in settled.undecided)
+        return settled
 
-    def _settle_unread_key(self, key: Hashable, records: Mapping[Hashable, Record], reported: set[Hashable]) -> None:
+    def _settle_unread_key(self, key: Hashable, records: Mapping[Hashable, Record], reported: set[Hashable]) -> Settled:
         lost = {value: record for value, record in records.items() if value in reported}
         self.account.add_lost([record.ack for record in lost.values()])
         self._note_losses(key, lost, ReadResult(len(self._history) - 1, len(self._history) - 1, ()))
@@ -100,6 +105,7 @@ class LogAccount:
             self.explained.update((key, value) for value in records)
         else:
             self.account.add_undecided([record.ack for record in others], NOT_READ)
+        return Settled(frozenset(lost), frozenset(records.keys() - lost.keys()))
 
     def _note_losses(self, key: Hashable, lost: Mapping[Hashable, Record], missed_by: ReadResult) -> None:
         self.lost.update((key, value) for value in lost)
@@ -114,6 +120,10 @@ def choose_last_passes(passes: Sequence[Pass]) -> dict[Hashable, list[Pass]]:
         for key in found.records:
             by_key.setdefault(key, {})[found.node] = found
     return {key: list(by_node.values()) for key, by_node in by_key.items()}
+
+
+def _list_acks(records: Mapping[Hashable, Record], values: Collection[Hashable]) -> list[int]:
+    return sorted(records[value].ack for value in values)
 
 
 def _explain_loss(key_value: KeyValue, record: Record, lacking: Pass, is_run: bool) -> Anomaly:

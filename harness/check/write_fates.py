@@ -7,7 +7,7 @@ one that is older than a write that survived. This covers sets, queues, lists, l
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import defaultdict
+from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from math import inf
@@ -118,11 +118,10 @@ def find_fates(history: History, events: Sequence[Any], at_ends: Sequence[AtEnd]
     if incomplete[0].of == "keys":
         return _find_register_fates(history, _Contents(history.calls(), final_start), incomplete[0])
     if incomplete[0].of == "sends":
-        contents = _read_log_contents(history, incomplete[0], final_start)
-    elif incomplete[0].of in ("adds", "appends", "enqueues"):
-        contents = _Contents(history.calls(), final_start)
-    else:
+        return _find_log_fates(history, incomplete[0])
+    if incomplete[0].of not in ("adds", "appends", "enqueues"):
         return Fates()
+    contents = _Contents(history.calls(), final_start)
     fates = _find_element_fates(history, contents, _find_rival_primaries(events))
     if find_behind_event(events):  # what an application still showed in the final phase came from its cache
         fates.lost = [write._replace(shown_at=write.call.time) if write.shown_at >= final_start else write for write in fates.lost]
@@ -130,44 +129,38 @@ def find_fates(history: History, events: Sequence[Any], at_ends: Sequence[AtEnd]
     return fates
 
 
-def _read_log_contents(history: History, at_end: AtEnd, final_start: float) -> _Contents:
-    """Read the final polls, and the sends from the first lost one until each lost one is outlived. The others explain nothing."""
-    contents = _Contents((), final_start)
-    if not at_end.lost:
-        return contents
-    outline = history.outline
-    invoked, completed = outline.calls()
-    first_lost, last_lost = min(loss.ops[0] for loss in at_end.lost), max(loss.ops[1] for loss in at_end.lost)
-    is_final, is_later = outline.time[invoked] >= final_start, completed >= first_lost
-    contents.shown = _read_final_polls(_iter_ops(history, completed[is_later & is_final]))
-    is_send = is_later & ~is_final & ~outline.named("poll")[invoked]
-    last_missing: dict[str, int] = {}  # topic -> when its last missing record was acknowledged, until that is outlived
-    for call, done in _pair_ops(_iter_ops(history, invoked[is_send], completed[is_send])):
-        if done.type != OK:
-            continue
-        if done.index > last_lost and not last_missing:
+def _find_log_fates(history: History, at_end: AtEnd) -> Fates:
+    """Read the sends from the first lost one until each lost one is outlived. The others explain nothing."""
+    lost_counts = Counter((topic, ack) for topic, loss in at_end.by_topic.items() for ack in loss.lost)  # an op may send several
+    undecided = {(topic, ack) for topic, loss in at_end.by_topic.items() for ack in loss.undecided}
+    if not lost_counts:
+        return Fates()
+    first_lost, last_lost = min(ack for _, ack in lost_counts), max(ack for _, ack in lost_counts)
+    lost: list[Write] = []
+    kept: list[Write] = []
+    last_missing: dict[str, int] = {}  # topic -> when its last lost record was acknowledged, until that is outlived
+    for topic, write in _iter_sends(history, first_lost):
+        if write.ack.index > last_lost and not last_missing:
             break
-        for item in (_make_item(key, value) for f, key, value in _iter_steps(done) if f == "send"):
-            contents.elements[item] = Write(call, done, item.key)
-            if item.key in contents.shown and contents.find_lacking(item):
-                last_missing[item.key] = done.time
-            elif call.time > last_missing.get(item.key, inf):
-                del last_missing[item.key]
-    return contents
+        place = topic, write.ack.index
+        if lost_counts[place]:
+            lost_counts[place] -= 1
+            lost.append(_apply_window(write, at_end))
+            last_missing[topic] = write.ack.time
+        elif topic in last_missing and place not in undecided:
+            kept.append(write)
+            if write.call.time > last_missing[topic]:
+                del last_missing[topic]
+    return Fates(lost, kept)
 
 
-def _read_final_polls(completions: Iterable[Op]) -> dict[str, dict[str, set[str]]]:
-    """Return what these ops polled, in the form of `_Contents.shown`."""
-    polled: defaultdict[str, set[str]] = defaultdict(set)  # by topic
-    for op in completions:
-        if (op.type, op.f) == (OK, "assign"):  # even if no poll returns anything
-            for topic in op.value:
-                polled.setdefault(str(topic), set())
-        elif (op.type, op.f) == (OK, "poll"):
-            for batch in (step[-1] for step in op.value or () if isinstance(step[-1], dict)):
-                for topic, pairs in batch.items():
-                    polled[str(topic)].update([repr(value) for _, value in pairs or ()])
-    return {repr(topic): {ANY_NODE: values} for topic, values in polled.items()}
+def _iter_sends(history: History, first_ack: int) -> Iterator[tuple[str, Write]]:
+    """Yield each record that was acknowledged at this position or later, with its topic."""
+    invoked, completed = history.outline.calls()
+    is_needed = (completed >= first_ack) & ~history.outline.named("poll")[invoked]
+    for call, done in _pair_ops(_iter_ops(history, invoked[is_needed], completed[is_needed])):
+        if done.type == OK:
+            yield from ((topic, Write(call, done, repr(topic))) for f, topic, _ in _iter_steps(done) if f == "send")
 
 
 def _iter_ops(history: History, *positions: Any) -> Iterable[Op]:

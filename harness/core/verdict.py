@@ -211,6 +211,13 @@ class Known(msgspec.Struct):
     besides: list[str] = []
 
 
+class TopicLoss(msgspec.Struct):
+    """The records of one topic that are not known to be present, each as the position of its acknowledgement."""
+
+    lost: list[int]
+    undecided: list[int]
+
+
 class AtEnd(msgspec.Struct):
     """The final state of one kind of acknowledged item (adds, keys, ...) at the end of a history.
 
@@ -231,6 +238,7 @@ class AtEnd(msgspec.Struct):
     part            in an assessment: the part that it is about, unless that is the leading one
     undecided       how many of `acknowledged` are known neither to be present nor to be lost
     doubts          why, and what else limits these counts
+    by_topic        for a log: each topic that lost records, and which ones
     """
 
     of: str
@@ -251,6 +259,7 @@ class AtEnd(msgspec.Struct):
     part: str = ""
     undecided: int = 0
     doubts: list[Reason] = []
+    by_topic: dict[str, TopicLoss] = {}
 
     @property
     def is_disputed(self) -> bool:

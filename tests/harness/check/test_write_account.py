@@ -202,6 +202,16 @@ def test_a_lost_record_is_outlived_by_the_next_one_of_its_topic_that_was_kept(se
         assert fates.is_outlived(write, at + 1) and not fates.is_outlived(write, at)
 
 
+def test_an_undecided_record_outlives_no_lost_one():
+    run = RUNS["log"](0, (LOST,))
+    history, (at_end,) = run.finish()[0], judge(run).at_end
+    for loss in at_end.by_topic.values():
+        loss.undecided = sorted(set(range(len(history))).difference(loss.lost))
+    fates = find_fates(history, run.events, [at_end])
+    assert len(fates.lost) == at_end.on_no_node > 0
+    assert not any(fates.is_outlived(write, history.ops[-1].time) for write in fates.lost)
+
+
 def test_a_write_that_a_later_sample_showed_is_no_sampled_loss():
     run = miss_in_sample(RUNS["set"](1, (UNREAD,)), KEPT)
     [missed] = [event["missing"] for event in run.events if event["event"] == "writes-sampled"]
