@@ -13,20 +13,23 @@ from collections.abc import Mapping
 
 import docker
 import msgspec
+import redis
 from assessment_sessions import SESSIONS, Session
 from evidence_blocks import Row
 
+SERVICE_LABEL, SENTINEL_PORT = "com.docker.compose.service", 26379
 INTERVAL_S, RETRY_S = 0.1, 0.25
 TOLERANCE_S, TOLERANCE_SHARE = 1.5, 0.1  # two times agree within the sum of both
 UNSEEN_LOSS_S = 0.3  # a shorter loss may hit only one of the two writers
 
 
 class Access(msgspec.Struct, forbid_unknown_fields=True):
-    """The Compose services that the probe may write to, and their login."""
+    """The Compose services that the probe may write to, and their login. With `sentinels`, it connects only to the one that those name."""
 
     services: list[str]
     user: str = ""
     password: str = ""
+    sentinels: str = ""
 
 
 class Probe:
@@ -36,7 +39,8 @@ class Probe:
         self._target, self._access = target, access
         self._engine = docker.from_env().api
         listed = self._engine.containers(filters={"label": f"com.docker.compose.project={project}"})
-        self._containers = [each["Id"] for each in listed if each["Labels"].get("com.docker.compose.service") in access.services]
+        self._containers = [each["Id"] for each in listed if each["Labels"].get(SERVICE_LABEL) in access.services]
+        self._sentinels = [each["Id"] for each in listed if each["Labels"].get(SERVICE_LABEL) == access.sentinels]
         self._numbers = itertools.count(time.time_ns())  # never those of an earlier row
         self._acknowledged: dict[int, float] = {}
         self._last_error = ""
@@ -62,24 +66,36 @@ class Probe:
         return figures
 
     def _connect(self, container: str) -> contextlib.closing[Session]:
-        """Ask for the address each time: that of a stopped container may go to another."""
+        return contextlib.closing(SESSIONS[self._target](self._list_names(container)[0], self._access.user, self._access.password))
+
+    def _list_names(self, container: str) -> list[str]:
+        """Return its addresses, then its aliases. Ask each time: the address of a stopped container may go to another."""
         networks = self._engine.inspect_container(container)["NetworkSettings"]["Networks"]
         addresses = [network["IPAddress"] for network in networks.values() if network["IPAddress"]]
         if not addresses:
             raise ConnectionError("the container is not running")
-        return contextlib.closing(SESSIONS[self._target](addresses[0], self._access.user, self._access.password))
+        return [*addresses, *(alias for network in networks.values() for alias in network["Aliases"] or ())]
+
+    def _is_announced(self, container: str) -> bool:
+        """A restarted Redis primary takes writes until it is demoted, but no client of the Sentinels is sent there."""
+        for sentinel in self._sentinels:
+            with contextlib.suppress(ConnectionError, redis.RedisError):
+                address = self._list_names(sentinel)[0]
+                with redis.Redis(address, SENTINEL_PORT, socket_timeout=RETRY_S, retry=None, protocol=2, decode_responses=True) as client:
+                    return any(primary["ip"] in self._list_names(container) for primary in client.sentinel_masters().values())
+        return not self._sentinels
 
     def _write(self, container: str) -> None:
         while not self._stop.is_set():
             try:
                 with self._connect(container) as session:
-                    self._write_until_stopped(session)
+                    self._write_until_stopped(session, container)
             except Exception as error:  # each driver has its own errors, and all mean "not acknowledged"
                 self._last_error = repr(error)
                 self._stop.wait(RETRY_S)
 
-    def _write_until_stopped(self, session: Session) -> None:
-        while not session.takes_writes():
+    def _write_until_stopped(self, session: Session, container: str) -> None:
+        while not (session.takes_writes() and self._is_announced(container)):
             if self._stop.wait(INTERVAL_S):
                 return
         while not self._stop.is_set():

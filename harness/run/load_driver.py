@@ -502,7 +502,8 @@ class LoadDriver:
             return False
         if self.primaries.has_groups:  # a group that the run does not follow may still have two leaders
             return False
-        if self.pending_failovers.is_possible(self.primaries.claims.get_ranks(), list_data_nodes(self.cluster)):
+        members = len(make_target_site(self.cluster).nodes)
+        if self.pending_failovers.is_possible(self.primaries.claims.get_ranks(), list_data_nodes(self.cluster), members):
             return False
         if self.is_loading and self.client_recovery.list_awaited(self.events.now() - round(MIN_SETTLE_S * SECOND)):
             return False  # some requests have begun to fail again, and the checker needs to see for how long

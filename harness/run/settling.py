@@ -32,7 +32,7 @@ class PendingFailovers:
         """Note that a fault has just ended."""
         self._lifted_at[fault.struck] = time.monotonic()
 
-    def is_possible(self, primaries: Collection[str], data_nodes: Collection[str]) -> bool:
+    def is_possible(self, primaries: Collection[str], data_nodes: Collection[str], members: int = 0) -> bool:
         """Return False if the faults of the last failover time affected only a minority of the data nodes, and none that is primary now."""
         recent = [nodes for nodes, lifted_at in self._lifted_at.items() if time.monotonic() - lifted_at < self._failover_s]
         if not recent:
@@ -41,7 +41,9 @@ class PendingFailovers:
             return True
         affected = set[str]().union(*recent)
         followers = set(data_nodes).difference(primaries)
-        return not affected <= followers or 2 * len(affected) >= len(data_nodes)
+        # One of a pair is a minority too, if Sentinels or an arbiter are among the `members`.
+        voters = max(members, len(data_nodes)) if len(affected) == 1 else len(data_nodes)
+        return not affected <= followers or 2 * len(affected) >= voters
 
 
 class Settling:

@@ -14,7 +14,7 @@ from splitbrain.harness.store.assessment import POWER_CUT
 from splitbrain.harness.store.resolve import has_database
 from splitbrain.harness.store.results import Results
 
-HEALTHY_S = 2.0
+HEALTHY_S = 1.0
 IDLE_LIMIT_S = 1.0  # applies if the cluster turns out to lack the row's fault
 RECOVERY_T = 10.0  # for the backstop of a row, which must not cut a slow system's recovery short
 

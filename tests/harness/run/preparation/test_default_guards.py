@@ -111,3 +111,10 @@ def test_only_a_reader_that_was_interrupted_holds_the_writes(earlier_error, is_h
 def test_an_overdue_episode_goes_first(each_s, order):
     episodes = [Episode("a", None, []), Episode("b", None, []), Episode("c", None, [], due_s=45)]
     assert list(iterate_round(episodes, Random(1), count(0, each_s * SECOND).__next__)) == order
+
+
+@pytest.mark.parametrize(("members", "is_possible"), [(2, True), (5, False)])
+def test_the_replica_of_a_pair_is_a_minority_only_beside_other_members(members, is_possible):
+    pending = PendingFailovers(1000)
+    pending.note_lifted(ActiveFault(0, frozenset(["n2"]), frozenset(["n2"]), True))
+    assert pending.is_possible(["n1"], ["n1", "n2"], members) is is_possible
