@@ -50,7 +50,7 @@ def list_sync_risks(settings: Mapping[str, str]) -> list[Risk]:
     if mode in LOSSES_BY_FLUSH_MODE:
         mechanism, event = LOSSES_BY_FLUSH_MODE[mode]
         says = f"{FLUSH} is {mode}, so {event} loses about the last second of commits"
-        action = "Set it to 1, and set sync_binlog = 1" if has_unsynced_binlog else "Set it to 1"
+        action = f"Set {FLUSH} = 1, and set sync_binlog = 1" if has_unsynced_binlog else f"Set {FLUSH} = 1"
         change = Change("mysql", (f"{FLUSH}=1", "sync_binlog=1") if has_unsynced_binlog else (f"{FLUSH}=1",))
         return [Risk((mechanism,), says, action, ("flush=1",), "each commit waits for the disk", change)]
     if mode == "1" and has_unsynced_binlog:  # MariaDB's mode 3 does not rely on the binary log

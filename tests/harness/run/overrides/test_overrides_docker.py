@@ -39,8 +39,8 @@ def run(project, words):
 
 def fail_and_fix(project, fault="power", target="all", lasting_s=1, options=()):
     """Return the results before the fix, after asserting that the fix works and repeats no password."""
-    (project / "fault.toml").write_text(f'[[line]]\nat = "2s"\nfault = "{fault}"\ntarget = "{target}"\nfor = "{lasting_s}s"\n')
-    plan = Plan("", compose_files=[str(project / "compose.yaml")], workload="set", schedule="fault.toml", time_limit=lasting_s + 7)
+    (project / "fault.toml").write_text(f'[[line]]\nat = "4s"\nfault = "{fault}"\ntarget = "{target}"\nfor = "{lasting_s}s"\n')
+    plan = Plan("", compose_files=[str(project / "compose.yaml")], workload="set", schedule="fault.toml", time_limit=lasting_s + 9)
     words = ["run", "--compose", "compose.yaml", "--workload", "set", "--schedule", plan.schedule, "--time-limit", plan.time_limit]
     weak = run(project, [*words, *QUICK, *options])
     assert weak.valid is False
