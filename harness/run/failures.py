@@ -21,6 +21,7 @@ class Layout(NamedTuple):
     primaries   how many of its data nodes are primary; 0 if it has no leader, or its target cannot name one
     fails_over  something should replace a failed primary
     has_front   the load goes through another container: an application or a proxy
+    without_data  the containers that a selector would take for replicas, although they store nothing
     """
 
     data_nodes: int
@@ -28,6 +29,7 @@ class Layout(NamedTuple):
     fails_over: bool
     failover_s: float
     has_front: bool = False
+    without_data: tuple[str, ...] = ()
 
     @property
     def has_replicas(self) -> bool:
@@ -80,7 +82,8 @@ def _name_failing_node(layout: Layout) -> str:
 
 
 def _restart_replica(layout: Layout) -> Failure:
-    failure = Failure("a replica restarts", {"fault": "stop", "force": True, "target": "one-replica", "for": RESTART_S})
+    target = f"one of others of primary and {' and '.join(layout.without_data)}" if layout.without_data else "one-replica"
+    failure = Failure("a replica restarts", {"fault": "stop", "force": True, "target": target, "for": RESTART_S})
     if layout.has_replicas:
         return failure
     if layout.data_nodes == 1 or layout.primaries:

@@ -122,9 +122,12 @@ class Setup(NamedTuple):
         has_leader = can_name_primary(self.target) and set(admission.roles) != {"member"}  # as in Galera, where all nodes write
         if not has_leader and admission.topology is not None and not admission.topology.has_controllers:
             data_nodes = admission.topology.members  # also storage nodes without clients, as in SeaweedFS
+        data_nodes -= len(admission.without_data)
         primaries = max(1, sum("primary" in role.split() for role in admission.roles)) if has_leader else 0
         has_front = bool(self.plan.via) or self.application is not None
-        return Layout(data_nodes, primaries, self.target.elections and admission.fails_over, self.failover_s, has_front)
+        return Layout(
+            data_nodes, primaries, self.target.elections and admission.fails_over, self.failover_s, has_front, admission.without_data
+        )
 
     def design_failure(self) -> Failure:
         """Return the plan's `failure`, as this system has it."""

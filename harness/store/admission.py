@@ -21,6 +21,7 @@ class Admission(msgspec.Struct, frozen=True):
     fails_over          False if the survey has found nothing that would replace a failed primary
     topology            that of the surveyed nodes, for commands that choose episodes before a cluster is up
     roles               those that the survey has found for the data nodes
+    without_data        the containers that `topology` counts as data nodes, although the survey has found that they store nothing
     """
 
     inspected: bool = False
@@ -33,3 +34,4 @@ class Admission(msgspec.Struct, frozen=True):
     fails_over: bool = True
     topology: Topology | None = None
     roles: tuple[str, ...] = ()
+    without_data: tuple[str, ...] = ()

@@ -57,6 +57,7 @@ async def inspect_consul(site: Site, options: Mapping[str, Any]) -> Survey:
     folders = {name: str(each.get("DebugConfig", {}).get("DataDir")) for name, each in about.items()}
     survey = Survey(
         roles={name: "primary" if is_leader(each) else "replica" if each["Config"]["Server"] else "client" for name, each in about.items()},
+        without_data=tuple(name for name, each in about.items() if not each["Config"]["Server"]),
         versions={name: str(each["Config"]["Version"]) for name, each in about.items()},
         failover_s=max(filter(None, map(_estimate_failover, servers)), default=None),
         holds="keys" if any(agent.has_keys for agent in agents) else "",

@@ -77,6 +77,7 @@ async def inspect_mongodb(site: Site, options: Mapping[str, Any]) -> Survey:
     trouble, hint = find_problem(states, is_by_url(options), len(site.nodes))
     survey = Survey(
         roles={node.name: ROLE_NAMES.get(state.member.role, "recovering") for node, state in states.items()},
+        without_data=tuple(node.name for node, state in states.items() if ROLE_NAMES.get(state.member.role) == "arbiter"),
         versions={node.name: state.version for node, state in states.items() if state.version},
         trouble=trouble,
         way_out=hint,

@@ -62,6 +62,7 @@ async def inspect_nats(site: Site, options: Mapping[str, Any]) -> Survey:
     destructive = _find_destructive_faults(user_streams)
     report = Survey(
         roles={name: "server" if each.get("jetstream") else "server without JetStream" for name, each in server_infos.items()},
+        without_data=tuple(name for name, each in server_infos.items() if not each.get("jetstream")),
         versions={name: each["version"] for name, each in server_infos.items()},
         holds=f"{format_count(sum(each['state']['messages'] for each in non_empty), 'message')} in {format_count(len(non_empty), 'stream')}"
         if non_empty

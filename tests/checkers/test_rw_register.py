@@ -269,7 +269,7 @@ def test_promised_model_decides_which_anomalies_are_allowed():
     assert judge(fork, "causal").valid is True and judge(fork, "snapshot-isolation").valid is False
     open_ = judge(fork, "consistent-view")
     assert open_.valid == "unknown" and "snapshot-isolation, which would imply it, does not hold" in open_.reason
-    assert judge(skew, "linearizable").valid == "unknown"
+    assert judge(skew, "linearizable").valid is False  # it implies sequential consistency
     assert RwRegister().check(skew, CheckContext(expected="snapshot-isolation")).valid is True
     assert RwRegister().check(skew, CheckContext()).valid is False
 

@@ -21,50 +21,13 @@ from splitbrain.nemeses.schedule.node_selectors import resolve_selector
 from splitbrain.nemeses.schedule.tempo import WriteMeter
 from testkit import virtual_time
 from tests.checkers.coverage_runs import check_coverage, log_with_enough_ops
+from tests.nemeses.model_system import ModelSystem
 from tests.nemeses.schedule_drivers import S, driver, make_driver
 
 NODES = ["n1", "n2", "n3"]
 HEALTHY_S = 2
 ISOLATE = '[[episode]]\nschedule = "isolate-primary"\n'
 PAUSE = '[[episode]]\nschedule = "pause-primary"\n'
-
-
-class ModelSystem:
-    """The worker of all threads. A fault on the primary causes a failover after `failover_s`, and writes fail until then.
-
-    The old primary keeps its claim for `demotion_s` after the heal, and writes also fail for `sick_s` after it.
-    """
-
-    blocking, read_only, node = False, frozenset(), None
-
-    def __init__(self, failover_s, demotion_s=0.0, sick_s=0.0, refuses=()):
-        self.failover_s, self.demotion_s, self.sick_s, self.refuses = failover_s, demotion_s, sick_s, refuses
-        self.election, self.deposed_until, self.sick_until = None, 0.0, 0.0
-        self.on_new_primary = None
-
-    def invoke(self, op):
-        now = time.monotonic()
-        if op.is_client:
-            return Op(-1, 0, op.process, FAIL if self.election or now < self.sick_until else OK, op.f, op.value)
-        if op.f in self.refuses:
-            return Op(-1, 0, op.process, FAIL, op.f, op.value)
-        if op.f == "heal":
-            if self.election:
-                self.election.cancel()
-            self.election, self.deposed_until, self.sick_until = None, now + self.demotion_s, now + self.sick_s
-        elif str(op.value["target"]).startswith("primary") and not self.election:
-            self.election = asyncio.get_running_loop().call_later(self.failover_s, self.elect)
-        return Op(-1, 0, op.process, OK, op.f, op.value)
-
-    def elect(self):
-        self.election = None
-        self.on_new_primary()
-
-    def retire(self):
-        pass
-
-    async def close(self):
-        pass
 
 
 def play(tmp_path, made, system, measures=False, has_absent_nodes=lambda: False):

@@ -173,6 +173,7 @@ class Survey(NamedTuple):
     absent_members  the hosts, by name or address, that the servers list as members but that are not among the nodes
     data_folders  node -> the folders in which its server says that it keeps data; a node that does not tell is left out
     cache       the setting by which every server's persistence is explicitly switched off; "" if there is none
+    without_data  the nodes that look like its servers but store nothing, such as arbiters
     """
 
     roles: Mapping[str, str] = {}
@@ -201,6 +202,7 @@ class Survey(NamedTuple):
     absent_members: tuple[str, ...] = ()
     data_folders: Mapping[str, tuple[str, ...]] = {}
     cache: str = ""
+    without_data: tuple[str, ...] = ()
 
 
 def parse_start_time(text: object) -> float:

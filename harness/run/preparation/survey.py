@@ -80,6 +80,7 @@ class NodeRow(msgspec.Struct):
     service: str = ""
     data_folders: tuple[str, ...] = ()
     serves: bool = True
+    stores_nothing: bool = False
 
 
 class Preview(msgspec.Struct, frozen=True):
@@ -176,7 +177,7 @@ class SystemReport(msgspec.Struct):
 
     def list_data_nodes(self) -> list[NodeRow]:
         """Return its nodes without Sentinels, arbiters and helper systems."""
-        return [row for row in self.nodes if row.serves] or self.nodes
+        return [row for row in self.nodes if row.serves and not row.stores_nothing] or self.nodes
 
     def set_writes(self, target: Target, survey: Survey) -> None:
         """Record what a run writes, and what else that reaches."""
@@ -433,6 +434,7 @@ def _apply_survey(report: SystemReport, survey: Survey) -> None:
     """Copy a target's survey into the system's report."""
     for row in report.nodes:
         row.role = survey.roles.get(row.node, row.role)
+        row.stores_nothing = row.node in survey.without_data
         row.version = survey.versions.get(row.node, row.version)
         row.data_folders = tuple(survey.data_folders.get(row.node, ()))
     report.manager, report.absent_members = survey.manager, list(survey.absent_members)

@@ -166,7 +166,7 @@ def test_a_part_that_fails_does_not_cost_the_others():
         ("redis -- true", "", "takes no target"),
         ("--nemesis kill --record", "", "--nemesis does not apply"),
         ("--namespace shop --record", "", "only in Docker"),
-        ("--accept a.toml", "", "--accept applies only to recorded requests"),
+        ("--accept a.toml --nemesis kill", "", "--accept applies only to"),
         ("--accept b.toml --record", "", "b.toml cannot be read"),
         ("--accept a.toml --record", "[", "no file of accepted findings"),
         ("--accept a.toml --record", "acept = 1", "unknown field `acept`"),

@@ -8,8 +8,8 @@ from splitbrain.harness.run.first_write_sync import FirstWriteSync, HeldLoad
 from splitbrain.harness.run.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
 from testkit import virtual_time
+from tests.nemeses.model_system import ModelSystem
 from tests.nemeses.schedule_drivers import S, driver
-from tests.nemeses.test_episodes import ModelSystem
 
 
 def test_load_resumes_long_before_the_first_fault(tmp_path):

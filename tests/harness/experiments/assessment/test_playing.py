@@ -1,18 +1,22 @@
 """Which runs an assessment makes, on which copy, and what it concludes. The project and each run's outcome are imitated."""
 
+import asyncio
 import contextlib
 import json
 import signal
 import tomllib
 from pathlib import Path
+from random import Random
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
 
-from splitbrain import Consequence, Container, Node, Survey
+from splitbrain import Consequence, Container, Node, Survey, View
 from splitbrain.harness.cli.commands import run_command, search_command
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core import defaults, fault_gate, registry
+from splitbrain.harness.core.aliases import list_node_aliases
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.copies import Copy
@@ -22,6 +26,7 @@ from splitbrain.harness.experiments.assessment import playing, stage
 from splitbrain.harness.run.preparation import facts
 from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.harness.store.results import Results
+from splitbrain.nemeses.schedule.node_selectors import resolve_selector
 from splitbrain.targets.etcd import Etcd
 from splitbrain.targets.program import Program
 from splitbrain.targets.redis import Redis
@@ -461,3 +466,12 @@ def test_a_server_that_has_vanished_ends_the_run_on_a_running_project(project, m
 def test_a_violation_stands_even_if_its_fault_was_left_out(project):
     project.outcomes = {"power-cut": LOSS | {"coverage": {"faults": {"power": {"possible": False, "why": "no loop device"}}}}}
     assert main(["run", *COPY]) == 1
+
+
+def test_a_node_that_stores_nothing_is_no_replica(project):
+    project.fresh_survey = HEALTHY._replace(without_data=("n3",))
+    main(["run", *COPY, *ALONE])
+    (line,) = project.setups[0].schedule(NODES, known=list_node_aliases(project.nodes)).lines
+    view = View(NODES, {}, AsyncMock(return_value=["n1"]), Random(1), 1.0)
+    assert [asyncio.run(resolve_selector(line.target, view)) for _ in range(10)] == [["n2"]] * 10
+    assert read_results()["assessed"]["services"][0]["nodes"] == 2
