@@ -37,6 +37,9 @@ def describe_data_without_volume(events: Sequence[Mapping[str, Any]]) -> list[st
     """Return one warning for all tested services whose data is in a volume only in the copy, if there are any."""
     added: dict[str, Any] = next((event.get("added_volumes", {}) for event in events if event["event"] == "copy"), {})
     tested = set((find_nodes_event(events).get("roles") or {}).values())
+    for event in events:  # a volume is added wherever an image suggests data, but the survey knows who has some
+        if event["event"] == "subject":
+            tested &= set(event.get("with_data", tested))
     services = sorted(service for service, points in added.items() if points and service in tested)
     if not services:
         return []

@@ -537,7 +537,7 @@ class LoadDriver:
             return
         playing = asyncio.create_task(self.player.play())
         tasks = [playing]
-        if self.driver.is_single_round and not self.plan.stop_on_anomaly:
+        if self.driver.is_single_round and not self.plan.stop_on_anomaly and not self.plan.failure:  # a row has no next episode
             tasks.append(asyncio.create_task(self.early_end.end_round_on_violation(self.player, self.plan.healthy)))
             if self.loaded.target.passive_reads:  # elsewhere, a later read may still repair what a sample lacks
                 self.events.listeners.append(partial(self.early_end.end_round_on_loss, self.player))

@@ -15,7 +15,8 @@ def record_subject(decision: Decision, application: str, events: EventLog) -> No
     if system is None:
         return
     name = name_system(system)
-    events.emit("subject", {"says": f"{application} on {name}" if application else name})
+    with_data = sorted({row.service for row in system.nodes if not row.stores_nothing and (row.serves or row.data_folders)})
+    events.emit("subject", {"says": f"{application} on {name}" if application else name, "with_data": with_data})
     if system.absent_members:
         events.emit("warning", {"says": describe_absent_members(system)})
 

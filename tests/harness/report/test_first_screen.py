@@ -3,6 +3,7 @@
 import re
 
 import splitbrain as sb
+from splitbrain.harness.check.copies import describe_data_without_volume
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.report.kinds import make_report
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun
@@ -51,3 +52,10 @@ def test_the_steps_of_a_fault_do_not_stretch_its_row_on_the_page(tmp_path):
     results.availability[0].steps = ["the first step", "the second step"]
     table, below = re.search(r'id="costs"(.*?)</table>(.*?)</section>', make_report(results).render_page(), re.DOTALL).groups()
     assert "the second step" not in table and "the second step" in below
+
+
+def test_only_a_service_with_data_is_said_to_lack_a_volume():
+    copy = {"event": "copy", "added_volumes": {name: {"/tmp": ["/tmp/nats"]} for name in ("streams", "router")}}
+    nodes = {"event": "nodes", "nodes": ["n1", "n2"], "roles": {"n1": "streams", "n2": "router"}}
+    (warning,) = describe_data_without_volume([copy, nodes, {"event": "subject", "with_data": ["streams"]}])
+    assert "streams" in warning and "router" not in warning
