@@ -86,7 +86,8 @@ def _add_downtime(row: AssessedRow, results: Results) -> None:
     if cost.rejoined_s is not None and NOT_RECOVERED not in results.broken:
         row.recovered_s = round(cost.to_s + cost.rejoined_s - cost.healing_s, 3)
     if outage is not None and outage.down_s and outage.ended:
-        began_before_heal = outage.from_s + outage.precision_s < cost.healing_s  # otherwise the node's return may have caused it
+        margin_s = min(outage.precision_s, row.fault_s / 2)  # a short absence may be within the precision
+        began_before_heal = outage.from_s + margin_s < cost.healing_s  # otherwise the node's return may have caused it
         row.down_until_healed = began_before_heal and outage.to_s >= cost.healing_s
 
 

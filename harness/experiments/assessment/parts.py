@@ -15,6 +15,7 @@ from splitbrain.harness.store.resolve import has_database
 from splitbrain.harness.store.results import Results
 
 HEALTHY_S = 1.0
+HEALTHY_BEFORE_POWER_CUT_S = 2.0  # the disks are synced after the first write, if that comes in this time
 IDLE_LIMIT_S = 1.0  # applies if the cluster turns out to lack the row's fault
 RECOVERY_T = 10.0  # for the backstop of a row, which must not cut a slow system's recovery short
 
@@ -26,7 +27,7 @@ def set_up_row(decision: Decision, failure: str) -> Setup:
     if not request.plan.workload and not request.plan.workload_options:  # such options are meant for the usual workload
         plan.workload = find_loss_workload(load_target_class(plan.target).workloads) or plan.workload
     if request.leaves_open("healthy") and not has_database(plan):  # an application's first writes are read back in that time
-        plan.healthy = HEALTHY_S
+        plan.healthy = HEALTHY_BEFORE_POWER_CUT_S if failure == POWER_CUT else HEALTHY_S
     plan.round_limit = defaults.ROUND_LIMIT
     setup = set_up(plan)
     plan.round_limit += setup.design_failure().line["at"] + (TAKEOVER_T + RECOVERY_T) * setup.failover_s

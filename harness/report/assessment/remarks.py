@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import re
 import shlex
 from collections.abc import Callable, Iterable, Iterator
 
@@ -63,11 +64,28 @@ def describe_findings(results: Results) -> Iterator[Part]:
 def describe_alerts(results: Results) -> Iterator[Part]:
     """Yield what needs attention whatever the verdict is."""
     yield "cut short", [results.cut_short]
-    yield "left broken", [describe_broken_containers(results)]
+    yield "left broken", [_describe_broken_containers(results)]
     yield "left behind", [*_label_by_part(results, results.left_behind), *_collect_standing(results, "left behind")]
     yield "your data", _collect_standing(results, "your data")
     yield "two primaries", _collect(results, _describe_lasting_primaries)
     yield "warning", _label_by_part(results, [*results.warnings, *results.incomplete])
+
+
+def _describe_broken_containers(results: Results) -> str:
+    """A copy is removed, so only those of its containers matter that no row names."""
+    if "copy_of" not in results.tested:
+        return describe_broken_containers(results)
+    named = {node for row in results.assessment for node in row.not_recovered}
+    broken = {_name_by_service(name, own): problem for own in results.parts.values() for name, problem in own.broken_containers.items()}
+    return describe_broken_containers(replace(results, broken_containers={name: broken[name] for name in broken if name not in named}))
+
+
+def _name_by_service(text: str, part: Results) -> str:
+    """Replace the names of a copy's containers, which differ in each fresh copy."""
+    if "copy_of" not in part.tested:
+        return text
+    services = {container: part.names[node] for node, container in part.nodes.items()}
+    return re.sub(r"[\w-]+", lambda word: services.get(word[0], word[0]), text)
 
 
 def describe_advice(results: Results) -> Iterator[Part]:
@@ -113,7 +131,7 @@ def _label_by_part(results: Results, sentences: Iterable[str]) -> list[str]:
     labelled = []
     for sentence in sentences:
         sources = [own for own in results.parts.values() if sentence in (*own.warnings, *own.left_behind)]
-        labelled += [label_nodes(sentence, own.names) for own in sources] or [sentence]
+        labelled += [label_nodes(_name_by_service(sentence, own), own.names) for own in sources] or [sentence]
     return list(dict.fromkeys(labelled))
 
 

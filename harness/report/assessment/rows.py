@@ -200,9 +200,9 @@ def _format_loss(row: AssessedRow, own: Results) -> str:
 
 def _format_recovery(row: AssessedRow, own: Results) -> str:
     if len(row.not_recovered) == 1:
-        return f"not {row.not_recovered[0]}"
+        return f"never: {row.not_recovered[0]}"
     if row.not_recovered:
-        return f"not {format_count(len(row.not_recovered), 'node')}"
+        return f"never: {format_count(len(row.not_recovered), 'node')}"
     if NOT_RECOVERED in own.broken:
         return "no"
     return NOTHING if row.recovered_s is None else format_seconds(row.recovered_s)
