@@ -165,6 +165,11 @@ def is_data_missing(results: Results) -> bool:
     return any(counts.on_no_node or counts.on_some_nodes for counts in results.at_end)
 
 
+def has_lost_only_unacknowledged(results: Results) -> bool:
+    """Return whether writes are lost, but only ones that a read had shown and that were never acknowledged."""
+    return 0 < sum(counts.unacknowledged for counts in results.at_end) == results.counts.get("lost-write")
+
+
 def illustrates_headline(results: Results, anomaly: Anomaly) -> bool:
     """Return False if the headline is about missing or late data, and the anomaly that was chosen for it shows something else."""
     if is_data_missing(results):
@@ -292,6 +297,9 @@ def _describe_type(results: Results, type_: str, among: bool = False) -> str:
     of_type = [anomaly for anomaly in results.anomalies if anomaly.type == type_]
     if type_ in INSIDE_TYPES and of_type and "headline" in of_type[0].witness:
         return _quote_own_headline(results, of_type[0])
+    if type_ == "lost-write" and has_lost_only_unacknowledged(results):
+        writes = format_count(results.counts[type_], "unacknowledged write")
+        return f"a read showed {writes} that later reads lack ({type_})"
     representative = _choose_representative(results, type_)
     if type_ == "not-recovered" and of_type and not among:  # no example will say which node it is, and why
         return f"{representative.message} ({_format_name(results, type_)})"

@@ -9,6 +9,7 @@ from splitbrain.harness.check.assessment import lacks_only_time
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.verdict import CUT_SHORT
 from splitbrain.harness.report.assessment.rows import describe_service, get_assessed
+from splitbrain.harness.report.violations import has_lost_only_unacknowledged
 from splitbrain.harness.store.accepted_rows import LOST_WRITE, OUTAGE_TYPES
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, AssessedService
@@ -20,6 +21,7 @@ HARMS = {
     NOT_RECOVERED: "does not recover",
     "duplicate-element": "stores writes twice",
     "stale-read": "returns stale data",
+    "G1a": "shows writes that it then rolls back",
     "replicas-differ": "has replicas that differ",
     "latency-too-high": "is too slow",
     **dict.fromkeys(OUTAGE_TYPES, "is down for too long"),
@@ -44,12 +46,12 @@ def _describe_outcome(results: Results, service: AssessedService) -> str:
     rows = [row for row in results.assessment if row.service == service.name]
     episodes = [row for row in assessed.episodes if row.service == service.name]
     missing = [part.failure for part in assessed.not_played if part.service == service.name and part.is_missing]
-    if harms := _count_harms(rows):
+    if harms := _count_harms(results, rows):
         first, *others = harms.items()
         clauses = [f"{first[0]} in {first[1]} of {format_count(len(rows), 'failure')}", *(f"{harm} in {count}" for harm, count in others)]
         return ", and ".join(clauses)
     outcome = _describe_passed_rows(rows, sum(failure != EPISODES for failure in missing), service)
-    if harms := _count_harms(episodes):
+    if harms := _count_harms(results, episodes):
         return f"{' and '.join(harms)} under combined faults; it {outcome}"
     if EPISODES in missing or any(row.valid == "unknown" and not lacks_only_time(row) for row in episodes):
         return f"has no verdict under combined faults; it {outcome}"
@@ -77,19 +79,21 @@ def _describe_passed_rows(rows: Sequence[AssessedRow], missing: int, service: As
     return f"lost no write in {total}"
 
 
-def _count_harms(rows: Sequence[AssessedRow]) -> dict[str, int]:
+def _count_harms(results: Results, rows: Sequence[AssessedRow]) -> dict[str, int]:
     """Return harm -> the number of invalid rows that show it, the worst first."""
     counts = dict.fromkeys([*HARMS.values(), OTHER_HARM], 0)
     for row in rows:
         if row.valid is False:
-            for harm in _list_harms(row):
+            for harm in _list_harms(row, results.parts[row.part]):
                 counts[harm] += 1
     return {harm: count for harm, count in counts.items() if count}
 
 
-def _list_harms(row: AssessedRow) -> set[str]:
+def _list_harms(row: AssessedRow, part: Results) -> set[str]:
     types = {finding.type for finding in row.findings if finding.fails}
-    if LOST_WRITE in types and row.lost == 0:  # some node still has each write
+    if LOST_WRITE in types and has_lost_only_unacknowledged(part):
+        types = types - {LOST_WRITE} | {"G1a"}
+    elif LOST_WRITE in types and row.lost == 0:  # some node still has each write
         types = types - {LOST_WRITE} | {"replicas-differ"}
     if LOST_WRITE in types:  # a loss also shows as other anomalies
         types &= {LOST_WRITE, CRASH, NOT_RECOVERED, *OUTAGE_TYPES}

@@ -59,3 +59,14 @@ def test_only_a_service_with_data_is_said_to_lack_a_volume():
     nodes = {"event": "nodes", "nodes": ["n1", "n2"], "roles": {"n1": "streams", "n2": "router"}}
     (warning,) = describe_data_without_volume([copy, nodes, {"event": "subject", "with_data": ["streams"]}])
     assert "streams" in warning and "router" not in warning
+
+
+def test_a_write_that_was_seen_but_never_acknowledged_is_not_called_acknowledged():
+    calls = [("add", "ok", 1), ("add", "info", 2), ("read", "ok", [1, 2]), ("read", "ok", [1])]
+    ops = []
+    for process, (f, outcome, value) in enumerate(calls):
+        ops.append({"process": process, "type": "invoke", "f": f, "value": value if f == "add" else None})
+        ops.append({"process": process, "type": outcome, "f": f, "value": value})
+    results = sb.check(ops).results
+    assert results.valid is False
+    assert "1 unacknowledged write" in make_report(results).describe_headline()
