@@ -38,6 +38,17 @@ def format_assessed_projects() -> Iterator[str]:
         yield from format_source(COMMAND, NAME, first + latest)
 
 
+def describe_assessed_projects() -> str:
+    """Return the README's sentences."""
+    projects = [name for name, case in read_cases().items() if case.repository]
+    tried = [runs for name in projects if (runs := _read_runs(name))]
+    right_at_first, right_now = (sum(runs[index]["passed"] for runs in tried) for index in (0, -1))
+    return (
+        f"Of {len(projects)} public Compose projects, with stand-in images, {right_at_first} got a right and complete table at the first "
+        f"try, and {right_now} after fixes (model-labelled). The page names each miss."
+    )
+
+
 def format_assessed_examples() -> Iterator[str]:
     """Yield the times of this repository's own cases, and the outcomes of all their runs."""
     examples = {name: _read_runs(name) for name, case in read_cases().items() if not case.repository}

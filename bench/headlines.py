@@ -5,6 +5,7 @@ from __future__ import annotations
 import textwrap
 from collections.abc import Iterator
 
+from assessment_page import describe_assessed_projects
 from evidence_blocks import LINE_WIDTH
 from real_pages import describe_real_bugs
 from validation import TOP
@@ -17,6 +18,7 @@ DISPUTED = 1  # INVALID, although Elle says valid
 def format_headlines() -> Iterator[str]:
     """Yield the lines of the README's list. What has not been measured is left out."""
     headlines = (
+        ("Assessments", "assessment.md#public-projects", describe_assessed_projects()),
         ("Real bugs", "power.md#real-versions", describe_real_bugs()),
         ("Checkers", "validation.md#against-recorded-histories", _describe_checkers()),
     )
