@@ -1,77 +1,27 @@
 """Tests of episodes: how they are read, and how they are played against a model of a system with elections, in virtual time."""
 
-import asyncio
-import time
 from itertools import pairwise
 from random import Random
 
 import pytest
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.generators import any_of, clients, cycle, delay, time_limit
-from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
+from splitbrain.harness.core.op import FAIL, OK, Op
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.schedule import EpisodeStage
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.report.episodes import describe_episodes
-from splitbrain.harness.run.interpreter import Interpreter
-from splitbrain.harness.store.journal import Journal
 from splitbrain.nemeses.schedule.node_selectors import resolve_selector
 from splitbrain.nemeses.schedule.tempo import WriteMeter
-from testkit import virtual_time
 from tests.checkers.coverage_runs import check_coverage, log_with_enough_ops
 from tests.nemeses.model_system import ModelSystem
+from tests.nemeses.played_episodes import play
 from tests.nemeses.schedule_drivers import S, driver, make_driver
 
 NODES = ["n1", "n2", "n3"]
-HEALTHY_S = 2
 ISOLATE = '[[episode]]\nschedule = "isolate-primary"\n'
 PAUSE = '[[episode]]\nschedule = "pause-primary"\n'
-
-
-def play(tmp_path, made, system, measures=False, has_absent_nodes=lambda: False):
-    """Return the nemesis's invocations as (seconds of the fault phase, fault, episode), the episodes' events, and their summary."""
-
-    async def work():
-        origin, ops, events = time.monotonic_ns(), [], []
-        start, end = HEALTHY_S * S, round((HEALTHY_S + made.time_limit_s) * S)
-
-        def now():
-            return time.monotonic_ns() - origin
-
-        def observe(op):
-            ops.append(op)
-            player.observe(op)
-
-        def announce():
-            interpreter.notify("primary-changed")
-            player.note_new_primary()
-
-        workers = dict.fromkeys([0, *made.threads()], system)
-        interpreter = Interpreter(workers, Journal(tmp_path / "history.jsonl", {}), clock=now, op_timeout_s=2.0, observe=observe)
-        system.on_new_primary = announce
-        stage = EpisodeStage(
-            start,
-            end,
-            now,
-            interpreter.notify,
-            lambda _, fields: events.append(fields),
-            {"read"},
-            measures,
-            has_deposed_primary=lambda: time.monotonic() < system.deposed_until,
-            has_absent_nodes=has_absent_nodes,
-        )
-        player = made.make_player(stage)
-        playing = asyncio.create_task(player.play())
-        load = clients(time_limit(end / S, delay(0.02, cycle([{"f": "write", "value": 1}, {"f": "read"}]))))
-        await interpreter.run(any_of(load, made.generator(start, end)), end / S + 5, tune_gc=False)
-        await playing
-        interpreter.journal.close()
-        faults = [((op.time - start) / S, op.f, op.value.get("episode")) for op in ops if op.type == INVOKE and not op.is_client]
-        return faults, events, player.summarize(made.left_out_episodes)
-
-    return virtual_time.run(work)
 
 
 def default(lacking=(), **changes):

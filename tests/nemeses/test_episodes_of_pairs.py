@@ -8,8 +8,9 @@ import pytest
 from splitbrain.harness.core.op import FAIL, Op
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
+from tests.nemeses.model_system import ModelSystem
+from tests.nemeses.played_episodes import play
 from tests.nemeses.schedule_drivers import make_driver
-from tests.nemeses.test_episodes import ModelSystem, play
 
 PAIR = ["n1", "n2"]
 NEEDS_THIRD_NODE = {("catch-up-and-lead", "lag"), ("return-to-power", "lag"), ("snapshot-and-lead", "lag"), ("stale-candidate", "crash")}

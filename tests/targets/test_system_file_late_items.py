@@ -8,8 +8,8 @@ import pytest
 
 from splitbrain.harness.core.errors import Indefinite, UsageError
 from splitbrain.harness.core.masking import clear_secrets, mask
+from tests.targets.imitated_api import API, OTHERS, Api
 from tests.targets.system_files import RUN, load_target, open_store
-from tests.targets.test_system_file_frameworks import API, OTHERS, Api
 
 PAGED = """{ http = 'GET /notes', items = "items", next = "next" }"""
 QUEUED = API["write"].replace("201", "202")

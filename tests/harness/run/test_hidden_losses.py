@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.run.application import Application
-from tests.harness.run.test_application_runs import Client, during_failover, run_drill
+from tests.harness.run.application_drill import Client, during_failover, run_drill
 
 
 def api_fails(age_s, operation):
