@@ -95,7 +95,8 @@ Schedule = Annotated[
 FinalWait = Annotated[float, seconds("Maximum wait for late data; if given, used in full while nodes differ.", group=LOAD)]
 MaxTraffic = Annotated[float, value("MB", "End the load after this much traffic of the clients.", group=BY_URL)]
 TIME_LIMIT_HELP = (
-    f"Duration of the faults (default: {defaults.TIME_LIMIT:g}; default episodes: up to {defaults.ROUND_LIMIT:g}; applications: no limit)."
+    f"Duration of the faults (default: {defaults.TIME_LIMIT:g}; episodes: up to {defaults.ROUND_LIMIT:g}; applications: no limit). "
+    "Omits the assessment."
 )
 RUN_HELP = """Test a system under faults and check its consistency.
 
