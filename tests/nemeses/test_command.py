@@ -16,6 +16,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, Completed
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.target_loading import register_option_secrets
 from splitbrain.nemeses.command import Command
 from splitbrain.nemeses.schedule.parameters import parse_parameters
 from splitbrain.nemeses.schedule.record import record_schedule
@@ -71,6 +72,7 @@ class Plane:
 
 async def run_command(cluster, plane=None, target="n2", **params):
     target_ = Db({"password": "hunter2", "user": "op"})
+    register_option_secrets(Db, target_.opt)  # as a run does when it reads the options
     view = View(["n1", "n2"], {}, None, Random(0), 1.0, running=SimpleNamespace(target=target_), cluster=cluster)
     given = parse_parameters(FAULTS["command"], {"run": "promote", **params}, "a test", failover_s=1.0)
     invocation = Op(4, 10**9, "nemesis:0", "invoke", "command", {"line": 0, "target": target, "params": given, "name": "go"})
