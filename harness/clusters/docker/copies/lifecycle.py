@@ -37,6 +37,7 @@ from splitbrain.harness.clusters.docker.copies.passwords import register_file_se
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
 from splitbrain.harness.clusters.docker.copies.starting import start_services
+from splitbrain.harness.clusters.docker.copies.ulimits import lower_open_file_limits
 from splitbrain.harness.clusters.docker.copies.user_commands import Original, refuse_commands_on_original
 from splitbrain.harness.clusters.docker.copies.waiting import READY_TIMEOUT_S, ReadinessWait
 from splitbrain.harness.clusters.docker.created import remove_run
@@ -149,6 +150,7 @@ def _prepare_copy(engine: Engine, blueprint: Blueprint, folder: Path, request: D
         firewall = pool.submit(install_firewall, engine, blueprint.id)
         disks = provide_disks(engine, blueprint, is_legacy, request)
         fill_private_copies(engine, blueprint)
+        lower_open_file_limits(engine, blueprint)
         firewall.result()
     if is_legacy:
         shorten_anonymous_volumes(blueprint.model)

@@ -111,3 +111,13 @@ def test_a_subnet_in_which_the_host_has_an_address_is_refused(redis):
         check_host_is_outside(engine, design("203.0.113.0/24"))
         with pytest.raises(SetupError):
             check_host_is_outside(engine, design("127.0.0.0/24"))
+
+
+def test_only_a_limit_on_open_files_that_the_engine_refuses_is_lowered(redis, tmp_path):
+    greedy = redis | {"ulimits": {"nofile": {"soft": 2000, "hard": 2**31 - 1}}}  # above any kernel's fs.nr_open
+    file = write_compose(tmp_path, {"greedy": greedy, "modest": redis | {"ulimits": {"nofile": 3000}}})
+    with open_copy(CopySource((str(file),)), print) as copy:
+        execute = ["-p", copy.project, "-f", copy.file, "exec", "-T"]
+        assert run_compose(*execute, "greedy", "sh", "-c", "ulimit -Sn") == "2000"
+        assert run_compose(*execute, "modest", "sh", "-c", "ulimit -Hn") == "3000"
+    assert [note.split()[0] for note in copy.notes if "nofile" in note] == ["greedy"]
