@@ -61,6 +61,7 @@ class SetWorkload(Workload):
         "removes": Option(0.0, "fraction of operations (with readers: of writes) that remove an acknowledged element, such as 0.2"),
         "even": Option(False, "spread reads and removes evenly among the adds, whatever the seed"),
         "snapshots": Option(True, "require each read to be a snapshot; false checks each element separately, as quorum reads need"),
+        "acknowledged_only": Option(False, "with snapshots=false: an element may vanish again until its add is acknowledged"),
     }
     read_only: ClassVar[frozenset[str]] = frozenset({"read"})
     grows: ClassVar[bool] = True
@@ -174,7 +175,9 @@ class SetWorkload(Workload):
 
     def judges(self) -> list[CheckerSpec]:
         """Check for lost, stale, never read, duplicate and phantom elements."""
-        return [CheckerSpec("set-full", {} if self.context.options.get("snapshots", True) else {"mode": "elements"})]
+        if self.context.options.get("snapshots", True):
+            return [CheckerSpec("set-full")]
+        return [CheckerSpec("set-full", {"mode": "elements", "acknowledged_only": bool(self.context.options.get("acknowledged_only"))})]
 
     def requires(self) -> list[Require]:
         """Require adds under load, and a final read on every node."""

@@ -16,7 +16,17 @@ from splitbrain.checkers import signatures
 from splitbrain.checkers.final_reads import find_final_reads, needs_final_reads
 from splitbrain.checkers.findings import unknown_without_real_time
 from splitbrain.checkers.models import load_model_table, weakest
-from splitbrain.checkers.set_full.classify import DUPLICATE, LOST, NEVER_READ, RESURRECTED, SEVERITY, STALE, Finding, classify_elements
+from splitbrain.checkers.set_full.classify import (
+    DUPLICATE,
+    LOST,
+    NEVER_READ,
+    RESURRECTED,
+    SEVERITY,
+    STALE,
+    Finding,
+    classify_elements,
+    is_missing_without_acknowledgement,
+)
 from splitbrain.checkers.set_full.convergence import judge_convergence
 from splitbrain.checkers.set_full.erasure import erase_elements, find_gone_elements
 from splitbrain.checkers.set_full.explanation import (
@@ -66,15 +76,19 @@ class SetFull:
     set       only the last read (of each node, if operations name nodes), so it does not see stale reads
     elements  all reads, but each element by itself, so a read need not be a snapshot
     keys      like set-full, for a run with one set for each write, all of which need a final read on every node (unread.py)
+
+    With `acknowledged_only`, an element whose add has an unknown outcome may come and go. The verdict says how many did.
     """
 
     name: ClassVar[str] = "set-full"
     signature = signatures.SET
 
-    def __init__(self, mode: str = "set-full") -> None:
+    def __init__(self, mode: str = "set-full", acknowledged_only: bool = False) -> None:
         if mode not in MODES:
             raise UsageError(f"set-full has no mode {mode!r}", way_out=f"choose one of: {', '.join(MODES)}")
-        self.mode = mode
+        if acknowledged_only and mode != "elements":
+            raise UsageError("acknowledged_only needs each element to be checked by itself", way_out="choose the mode `elements`")
+        self.mode, self._acknowledged_only = mode, acknowledged_only
 
     @staticmethod
     def warm(history: History) -> None:
@@ -118,6 +132,10 @@ class SetFull:
             sweep = Sweep(set_ops)
             sets.append((key, set_ops, sweep))
             set_findings = classify_elements(set_ops, sweep, final)
+            if self._acknowledged_only:
+                promised = [entry for entry in set_findings if not is_missing_without_acknowledgement(set_ops, entry)]
+                facts["unpromised"] += len(set_findings) - len(promised)
+                set_findings = promised
             excused = followers.get(key, ()) if final else ()  # the leader's final read stands for theirs
             if self.mode == "keys":
                 set_findings = unread.review(set_ops, final, set_findings, excused)
@@ -195,6 +213,9 @@ class SetFull:
             named = [type_ for type_ in order if type_ in violating_types]
             return Verdict(False, anomalies=anomalies, counts=counted, not_models=violated, facts=facts, broken=named)
         reasons = _describe_tolerated(counts, expected)
+        if totals["unpromised"]:
+            writes = format_count(totals["unpromised"], "unacknowledged write")
+            reasons.append(Reason("unacknowledged-vanished", f"a read showed {writes} that a later read lacks, which breaks no promise"))
         if not totals["reads"]:
             reasons = [Reason("nothing-observed", "no read succeeded, so it is unknown whether the elements were kept")]
         elif not totals["proved"]:

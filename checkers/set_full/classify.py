@@ -57,6 +57,14 @@ def as_undecided(loss: Finding) -> Finding:
     return loss._replace(type=STALE, lasts=False, kind=None, is_undecided=True)
 
 
+def is_missing_without_acknowledgement(set_ops: SetOperations, finding: Finding) -> bool:
+    """Return whether the finding is that reads miss an element, and all of them began before any acknowledgement of it."""
+    if finding.type not in (LOST, STALE):
+        return False
+    last_miss = max(read.call for read in finding.reads)
+    return all(add.ret > last_miss for add in set_ops.adds.get(finding.element, ()))
+
+
 def classify_elements(set_ops: SetOperations, sweep: Sweep, final: Collection[Read]) -> list[Finding]:
     """Return all findings, with missing elements in the order in which they became known. `final` has each node's final read."""
     last_read_call = max((read.call for read in set_ops.reads), default=-1)

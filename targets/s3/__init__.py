@@ -42,7 +42,7 @@ PROMISES = (
         "linearizable",
         f"{MANUAL}/Welcome.html#ConsistencyModel",
         '"Amazon S3 provides strong read-after-write consistency for PUT and DELETE requests", also for listings. A listing is not a '
-        "snapshot, so each element of a set is checked by itself.",
+        "snapshot, so each element of a set is checked by itself. Nothing is promised about a PUT that has not succeeded.",
     ),
 )
 
@@ -68,7 +68,7 @@ class S3(Database):
     workloads: ClassVar[Sequence[str]] = ("register", "set")
     workload_options: ClassVar[Mapping[str, Mapping[str, Any]]] = {
         "register": {"cas": True, "create": True},
-        "set": {"reads": 0.05, "snapshots": False},
+        "set": {"reads": 0.05, "snapshots": False, "acknowledged_only": True},
     }
     ports: ClassVar[Mapping[str, int]] = start.PORTS
     url_schemes: ClassVar[Sequence[str]] = ("s3",)

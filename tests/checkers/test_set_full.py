@@ -388,3 +388,22 @@ def test_the_verifier_ignores_the_operations_of_other_keys():
     ops = history(*added(one_in_b), *added(one_in_a), '9 invoke read {"key": "a"}', '9 ok read {"key": "a", "value": []}')
     (lost,) = [anomaly for anomaly in SetFull().check(ops, CheckContext()).anomalies if anomaly.type == "lost-write"]
     assert lost.key == "a" and verify_witness(ops, lost)
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_allowed"),
+    [
+        (["1 info add 2", *read("[1, 2]"), *read("[1]")], True),
+        ([*read("[1, 2]"), *read("[1]"), "1 ok add 2", *read("[1, 2]")], True),
+        ([*read("[1, 2]"), *read("[1]"), "1 ok add 2", *read("[1]"), *read("[1, 2]")], False),
+        (["1 ok add 2", *read("[1, 2]"), *read("[1]")], False),
+        (["1 fail add 2", *read("[1, 2]"), *read("[1]")], False),
+        (["1 info add 2", *read("[1, 2]"), *read("[]")], False),
+    ],
+)
+def test_read_after_write_covers_an_element_only_from_its_acknowledgement(lines, is_allowed):
+    ops, context = history(*added(1), "1 invoke add 2", *lines), CheckContext(expected="linearizable")
+    assert SetFull("elements").check(ops, context).valid is False
+    verdict = SetFull("elements", acknowledged_only=True).check(ops, context)
+    assert verdict.valid is is_allowed
+    assert ("unacknowledged-vanished" in [reason.code for reason in verdict.list_reasons()]) is is_allowed
