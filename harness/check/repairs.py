@@ -71,6 +71,14 @@ REPAIRS = (
         Change("pg_basebackup"),
         is_fatal=False,
     ),
+    Repair(  # https://github.com/redis/redis/pull/10146
+        re.compile("the Sentinels have forgotten it"),
+        RESTART,
+        "the Sentinels forgot the old primary, as those before Redis 7.0 may if its host name does not resolve during the failover",
+        "Upgrade the Sentinels to Redis 7.0 or later, or let them monitor a fixed IP address; REPLICAOF rejoins a forgotten server",
+        Change(obstacle="it needs another image or fixed addresses"),
+        is_fatal=False,
+    ),
 )
 
 

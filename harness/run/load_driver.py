@@ -496,8 +496,8 @@ class LoadDriver:
         """Return whether there is evidence that more time for settling would change nothing."""
         if self.application is not None and self.healer.unrecovered.intersection(self.application.nodes):
             return True  # the database has served throughout the wait for it
-        if self.health.has_given_up:
-            return not self._has_deposed_primary()  # the others have settled while the broken nodes were watched
+        if self.health.has_given_up:  # the others have settled while the broken nodes were watched
+            return all(node in self.healer.unrecovered for node in self.running.names if self.primaries.claims.is_deposed(node))
         if not self._may_probe() or self.healer.unrecovered or self.rejoins.is_waiting() or self.current_phase != "settle":
             return False
         if self.primaries.has_groups:  # a group that the run does not follow may still have two leaders

@@ -35,6 +35,7 @@ from splitbrain.targets.database import (
 from splitbrain.targets.redis import detect, fixes, start, topology
 from splitbrain.targets.redis.client import SCAN_PAGE_SIZE, RedisClient
 from splitbrain.targets.redis.connection import DOCS_URL, RedisConnection, load_library
+from splitbrain.targets.redis.forgotten import FORGOTTEN, find_forgotten_primaries
 from splitbrain.targets.redis.maintenance import rewrite_data_file
 from splitbrain.targets.redis.preflight import check_permissions, inspect_redis
 from splitbrain.targets.redis.slots import ClusterClient, find_primary_of, find_shards
@@ -220,7 +221,9 @@ class Redis(Database):
             return problem
         reply = await topology.ask(access, "ROLE")
         # ROLE answers ["master", ...] or ["slave", host, port, state of the link, offset].
-        return None if reply[0] == "master" or reply[3] == "connected" else f"the replica's link state is {reply[3]}"
+        if reply[0] == "master":
+            return FORGOTTEN if access.node in await find_forgotten_primaries(access.site, self.opt) else None
+        return None if reply[3] == "connected" else f"the replica's link state is {reply[3]}"
 
     async def _check_sentinel(self, access: Access) -> str:
         """Return "" if the Sentinel knows all other Sentinels and replicas, else the reason. It can only promote known replicas."""
@@ -229,6 +232,8 @@ class Redis(Database):
             return "its Sentinel monitors no primary"
         others = len(topology.sentinel_nodes(access.site, self.opt)) - 1
         replicas = len(serving_nodes(access.site)) - 1
+        if int(watched["num-slaves"]) < replicas:
+            replicas -= len(await find_forgotten_primaries(access.site, self.opt))  # those report it themselves
         if int(watched["num-other-sentinels"]) < others or int(watched["num-slaves"]) < replicas:
             return f"its Sentinel knows {watched['num-slaves']} replicas and {watched['num-other-sentinels']} other Sentinels"
         return ""
