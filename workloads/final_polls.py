@@ -12,6 +12,7 @@ from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.workloads.final_reads import MAX_TRIES, on_every_node
 
 FROM_START = {"seek_to_beginning": True}
+FINAL = {"final": True}  # lets a client make sure that an empty poll is at the end, which may be too costly under load
 
 
 class PollToEnd(Generator):
@@ -26,7 +27,8 @@ class PollToEnd(Generator):
         if not self.tries:
             return None, None
         assign = {"f": "assign", "value": list(self.topics), "node": self.node, "ext": FROM_START}
-        op, _ = lift({"f": "poll", "value": [["poll"]], "node": self.node} if self.assigned else assign).op(ctx)
+        poll = {"f": "poll", "value": [["poll"]], "node": self.node, "ext": FINAL}
+        op, _ = lift(poll if self.assigned else assign).op(ctx)
         return op, self
 
     def update(self, ctx: Context, event: Op) -> Generator:

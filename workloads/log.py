@@ -51,7 +51,7 @@ class LogWorkload(Workload):
 
     def __init__(self, context: WorkloadContext) -> None:
         super().__init__(context)
-        self.topics = tuple(f"{context.prefix}log{i}" for i in range(max(1, int(context.options.get("topics", 3)))))
+        self.topics = tuple(context.prefix + name for name in _name_first_topics(context.options))
         self.most_writes = max(0, int(context.options.get("max_writes_per_key", 0)))
         self.used = dict.fromkeys(self.topics)  # topics in order of first use
 
@@ -59,6 +59,11 @@ class LogWorkload(Workload):
     def needs(cls, options: Mapping[str, Any]) -> type:
         """Return the capability Log, or TransactionalLog with txn=true."""
         return TransactionalLog if options.get("txn") else Log
+
+    @classmethod
+    def list_planned_keys(cls, options: Mapping[str, Any]) -> list[str] | None:
+        """Return the topics, unless new ones replace them."""
+        return None if int(options.get("max_writes_per_key", 0)) > 0 else _name_first_topics(options)
 
     def load(self) -> Any:
         """Generate sends and polls without end."""
@@ -117,6 +122,10 @@ class LogWorkload(Workload):
     def conditions(self) -> list[WorkloadCondition]:
         """Expect concurrent sends, which compete for an offset, and polls under load that follow them on other nodes."""
         return [Overlap(["send"]), ReadAfterWrite(["send"], ["poll"], keys=[], under_load=True)]
+
+
+def _name_first_topics(options: Mapping[str, Any]) -> list[str]:
+    return [f"log{number}" for number in range(max(1, int(options.get("topics", 3))))]
 
 
 def _assign_from_start(client: Any, op: Op) -> Steps:

@@ -116,6 +116,11 @@ class SetWorkload(Workload):
         """Return the capability Set, or RemovableSet with removes."""
         return RemovableSet if float(options.get("removes", 0.0)) else Set
 
+    @classmethod
+    def list_planned_keys(cls, options: Mapping[str, Any]) -> list[str] | None:
+        """Return the one set of a load that certainly has no readers. A sharded target names its sets itself."""
+        return ["set"] if options.get("readers") is False else None
+
     def load(self) -> Any:
         """Generate adds of 0, 1, 2, ... without end, with reads and removes in between."""
         if not self.has_readers:

@@ -22,7 +22,7 @@ from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.points import POINT_EFFECT
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.shards import list_shards
-from splitbrain.harness.core.protocols.target import Access, Target, get_failover_time, node_names
+from splitbrain.harness.core.protocols.target import Access, PlannedLoad, Target, get_failover_time, node_names
 from splitbrain.harness.core.protocols.varied_sql import SQL, HasVariedSql
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.registry import find, is_registered, list_registered
@@ -183,6 +183,7 @@ class Setup(NamedTuple):
 
     def client(self, access: Access) -> Any:
         """Create an unopened client of the target, with the methods that the workload calls."""
+        access = access._replace(workload_options=self.options)
         return client_of(self.load_target.client(access), self.workload.needs(self.options))
 
     def make_workload(self, nodes: Sequence[str], run_id: str) -> Workload:
@@ -215,6 +216,7 @@ def set_up(plan: Plan, sweep: SweepSettings | None = None) -> Setup:
     settle_load_style(plan)
     implied_options = {**_draw_sql(plan, target), **imply_set_options(plan, sweep is not None)}
     options = read_options(workload.options, {**implied_options, **plan.workload_options}, f"workload {workload.name}")
+    target.planned_load = PlannedLoad(workload.name, options, workload.list_planned_keys(options))
     check_fit(target, workload, options)
     list_invariants(target)  # a mistake in them is reported before any node starts
     nodes = [] if plan.attach else target.node_names(plan.nodes)

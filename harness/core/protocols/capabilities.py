@@ -245,7 +245,7 @@ class Log(Protocol):
     `send` returns the offset. `poll` continues at this client's position and returns {topic: [[offset, value], ...]}; {} means that there
     is nothing more, not that the request failed. `assign` sets the topics that this client reads alone, and `subscribe` those that it
     shares with the consumer group ext["group"]. After a rebalance, `poll` reports the changed topics: Result(..., {"rebalanced": [topic]}).
-    `seek` with offset 0 goes to the beginning.
+    `seek` with offset 0 goes to the beginning. The polls after the load have ext["final"].
     """
 
     def send(self, topic: str, value: Any, ext: Ext = None) -> Answer[int]: ...

@@ -122,6 +122,7 @@ class Instance(msgspec.Struct, frozen=True):
     host_names the container's `host_names`, if the system refers to nodes by them
     keeps_connections  the members of one cluster are always connected, so those that are not belong to another
     syncs      whether its command line and files make it sync each write, if the server cannot be asked; None if they do not tell
+    member_id  the id by which the system refers to this node, such as a Kafka broker's; "" if its configuration does not tell
     """
 
     system: str
@@ -137,6 +138,7 @@ class Instance(msgspec.Struct, frozen=True):
     host_names: tuple[str, ...] = ()
     keeps_connections: bool = False
     syncs: bool | None = None
+    member_id: str = ""
 
     def __hash__(self) -> int:
         """Hash without the mappings, so that a node with an instance can be a dictionary key."""

@@ -113,12 +113,26 @@ class Quorum(NamedTuple):
     w: int
 
 
+class PlannedLoad(NamedTuple):
+    """The load that a target is about to get.
+
+    workload  its name; "" outside a run, as in `look` and `heal`
+    options   all of the workload's options (-w)
+    keys      its topics or sets, each without the prefix of `site.run_id` and a hyphen; None if it does not name them in advance
+    """
+
+    workload: str = ""
+    options: Mapping[str, Any] = {}
+    keys: Sequence[str] | None = None
+
+
 class Access(NamedTuple):
     """What a client needs to connect to one node.
 
     options    the target's options
     timeout_s  the time limit of one call
     session    a dict shared by all clients of one thread, on any node (for a causal token, for example)
+    workload_options  the workload's options (-w), so that a client can prepare for transactions when it opens
     """
 
     node: Node
@@ -126,6 +140,7 @@ class Access(NamedTuple):
     options: Mapping[str, Any]
     timeout_s: float
     session: dict[str, Any] | None = None
+    workload_options: Mapping[str, Any] = {}
 
     def endpoint(self, port: int) -> tuple[str, int]:
         """Return the (host, port) at which the client reaches this port of its node."""
@@ -216,6 +231,7 @@ class Target:
     promises    the consistency models that it holds its system to, with their sources; the first row that applies counts
     url_schemes the schemes of the connection URLs that select it
     servers     set by the harness: the servers that the user's URLs name
+    planned_load  set by the harness: the run's workload with its options and keys, for `set_up`
     variables   set by the harness: option -> the `env:NAME` that its value came from
     url_arguments  set by the harness in a run by URL: the arguments that lead `heal` to the same data, without secrets
     follower_refusals  set by the harness: the `Definite` errors that `ready` raised on the followers of the healthy system
@@ -247,6 +263,7 @@ class Target:
     promises: ClassVar[Sequence[Promise]] = ()
     url_schemes: ClassVar[Sequence[str]] = ()
     servers: Sequence[Server] = ()
+    planned_load: PlannedLoad = PlannedLoad()
     variables: Mapping[str, str] = {}
     url_arguments: Sequence[str] = ()
     follower_refusals: frozenset[str] = frozenset()
@@ -260,7 +277,7 @@ class Target:
 
     def access(self, node: Node, site: Site, timeout_s: float = 2.0) -> Access:
         """Return the `Access` to one node, for methods that get only a site, such as `primaries` and `tidy`."""
-        return Access(node, site, self.opt, timeout_s)
+        return Access(node, site, self.opt, timeout_s, workload_options=self.planned_load.options)
 
     def recipe(self) -> Recipe | None:
         """Return what its nodes need installed, or None if the target can only be attached to."""

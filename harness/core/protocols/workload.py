@@ -87,6 +87,11 @@ class Workload:
         """Return the capability, a protocol of `splitbrain.capabilities`, that a target's client must have with these options."""
         raise LookupError(cls.name)
 
+    @classmethod
+    def list_planned_keys(cls, options: Mapping[str, Any]) -> Sequence[str] | None:
+        """Return all keys that the load will use, without the run's prefix, or None if they are not known in advance."""
+        return None
+
     def load(self) -> Any:
         """Return the endless generator of the run's load. All phases share it, so that values stay unique."""
         raise LookupError(self.name)
