@@ -1,4 +1,4 @@
-"""Generates the blocks of docs/evidence/assessment.md from the figures of bench/assessment.py."""
+"""Generates the blocks about assessments in docs/evidence/ from the figures of bench/assessment.py."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def _read_runs(name: str) -> list[Row]:
 
 
 def format_assessed_projects() -> Iterator[str]:
-    """Yield each public project's first and latest result."""
+    """Yield the totals of the public projects, and the first and latest result of each that had a miss."""
     projects = {name: case for name, case in read_cases().items() if case.repository}
     tried = {name: runs for name in projects if (runs := _read_runs(name))}
     first, latest = [runs[0] for runs in tried.values()], [runs[-1] for runs in tried.values()]
@@ -25,15 +25,19 @@ def format_assessed_projects() -> Iterator[str]:
         f"The table was right and complete for **{right_at_first} of {len(projects)}** projects at the first try, "
         f"and for **{right_now}** at the latest. Not run: {len(projects) - len(tried)}."
     )
-    yield ""
+    times, load, probed = _format_measures(latest)
+    yield f"In the latest runs, the probe agreed with {probed}. The last row came after {times}, at a load average of {load}."
+    yield f"Of these runs, {sum(run['rows_only'] for run in latest)} omitted the episodes that follow the table."
     lines = []
     for name, case in projects.items():
+        runs = tried.get(name)
         title = f"{case.repository} (held out)" if case.held_out else case.repository
-        if runs := tried.get(name):
-            lines.append((title, case.layout, _format_result(runs[0]), _format_result(runs[-1]), *_format_measures(runs[-1:])))
-        else:
-            lines.append((title, case.layout, "not run", "not run", *_format_measures([])))
-    yield from format_table("repository on GitHub | layout | first try | latest | last row after | load | probe agrees", lines)
+        if not runs:
+            lines.append((title, "not run", "not run"))
+        elif not (runs[0]["passed"] and runs[-1]["passed"]):
+            at_first, now = _format_misses(runs[0]), _format_misses(runs[-1])
+            lines.append((title, at_first, "the same" if now == at_first else now))
+    yield from ("", *format_table("project with a miss | first try | latest", lines))
     if tried:
         yield from format_source(COMMAND, NAME, first + latest)
 
@@ -63,10 +67,15 @@ def format_assessed_examples() -> Iterator[str]:
     yield from format_source(COMMAND, NAME, [run for runs in tried.values() for run in runs])
 
 
-def _format_result(run: Row) -> str:
+def _format_misses(run: Row) -> str:
     text = "; ".join(run["misses"]) or "right"
     if run["interrupted"]:
         text += " (interrupted)"
+    return text
+
+
+def _format_result(run: Row) -> str:
+    text = _format_misses(run)
     if run["rows_only"]:
         text += " (rows only)"
     return text

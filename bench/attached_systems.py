@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import os
+import sys
 import tomllib
 
-from prove_projects import Project, build_base_image
 from validation import TOP
+
+sys.path.append(str(TOP))
+
+from testkit.harness.sample_projects import Project, build_base_image
 
 
 class AttachedSystem:

@@ -71,16 +71,16 @@ def format_commits(name: str, rows: Iterable[Row]) -> str:
     return text
 
 
-def format_data_link(name: str, title: str = "Data") -> str:
-    """Return a link from a page in docs/evidence/ to bench/figures/NAME.jsonl."""
-    return f"[{title}](../../bench/figures/{name}.jsonl)"
-
-
 def format_source(command: str, name: str, rows: Iterable[Row]) -> tuple[str, str]:
-    """Return the paragraph that ends a block: the command that measures it, and the commits of the rows of NAME.jsonl that it shows."""
-    commits = format_commits(name, rows)
-    label = "Commits" if commits.count("`") > 2 else "Commit"
-    return "", f"Command: `{command}`. {label}: {commits}. {format_data_link(name)}."
+    """Return the paragraph that ends a block: its command, its data file NAME.jsonl, and the commit of the rows that it shows."""
+    commits = {row.get("commit") for row in rows}
+    if not all(commits):
+        origin = "unrecorded commits"
+    elif len(commits) == 1:
+        origin = f"commit {format_names(commits)}"
+    else:
+        origin = f"{len(commits)} commits"
+    return "", f"Command: `{command}`. [Data](../../bench/figures/{name}.jsonl) from {origin}."
 
 
 def wrap_paragraphs(lines: Iterable[str]) -> Iterator[str]:

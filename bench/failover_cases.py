@@ -1,4 +1,4 @@
-"""What a case of `prove_failover.py` consists of. Each bench/failover/*/cases.py has a list `CASES`."""
+"""What a case of `failover.py` consists of. Each bench/failover/*/cases.py has a list `CASES`."""
 
 from __future__ import annotations
 

@@ -18,9 +18,9 @@ DISPUTED = 1  # INVALID, although Elle says valid
 def format_headlines() -> Iterator[str]:
     """Yield the lines of the README's list. What has not been measured is left out."""
     headlines = (
-        ("Assessments", "assessment.md#public-projects", describe_assessed_projects()),
-        ("Real bugs", "power.md#real-versions", describe_real_bugs()),
-        ("Checkers", "validation.md#against-recorded-histories", _describe_checkers()),
+        ("Assessments", "bugs.md#assessments", describe_assessed_projects()),
+        ("Real bugs", "bugs.md#real-bugs-without-tuning", describe_real_bugs()),
+        ("Checkers", "correctness.md#checkers", _describe_checkers()),
     )
     for title, page, result in headlines:
         if result:

@@ -1,4 +1,4 @@
-"""Summarizes the measurements without tuning, for docs/evidence/power.md and for the terminal."""
+"""Summarizes the measurements without tuning, for docs/evidence/ and for the terminal."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 
 from evidence_blocks import Row, format_names, format_range, format_source, format_table, read_rows
-from hunt import UNTUNED
 from untuned import ERROR, FOUND, OTHER, UNKNOWN, VALID
 
 METHODS = ("default", "realistic", "search", "periodic")
@@ -54,15 +53,6 @@ def _format_conditions(command: str, name: str, rows: Sequence[Row]) -> tuple[st
     gap, source = format_source(command, name, rows)
     jobs, load = format_range(row["jobs"] for row in rows), format_range((row["load"] for row in rows), digits=1)
     return gap, f"{source} The machine ran {jobs} at once, at a load average of {load}."
-
-
-def _format_method_conditions(rows: Sequence[Row]) -> Iterator[str]:
-    """Yield a paragraph of conditions for each method, since each can be measured on its own."""
-    for method in METHODS:
-        tries = [row for row in rows if row["method"] == method]
-        if tries:
-            seeds = len({row["seed"] for row in tries})
-            yield from _format_conditions(f"./dev bench power --methods {method} --seeds {seeds} --set-aside", "power", tries)
 
 
 def _describe_misses(rows: Sequence[Row]) -> str:
@@ -113,16 +103,6 @@ def format_unsafe_table(rows: Sequence[Row]) -> Iterator[str]:
     return format_table("`splitbrain run` | tries with a safety anomaly | first violation | command", lines)
 
 
-def format_power_unsafe() -> Iterator[str]:
-    """Yield the verdicts on systems with unsafe settings."""
-    rows = [row for row in _read_current_rows("power") if row["method"] == UNSAFE]
-    if not rows:
-        yield NO_ROWS
-        return
-    yield from format_unsafe_table(rows)
-    yield from _format_conditions(f"./dev bench power --methods {UNSAFE} --seeds {len({row['seed'] for row in rows})}", "power", rows)
-
-
 def format_power() -> Iterator[str]:
     """Yield the shares of each method, and the conditions under which it was measured."""
     current = read_current_power_rows()
@@ -130,24 +110,11 @@ def format_power() -> Iterator[str]:
         yield NO_ROWS
         return
     yield from format_share_table(current)
-    by_method = _group_rows(current, lambda row: row["method"])
-    totals = (f"`{method}` {format_percentage(by_method[method])}" for method in METHODS if method in by_method)
-    yield from ("", f"Over all bugs, the shares are: {', '.join(totals)}.")
+    never_found = {row["bug"] for row in current} - {row["bug"] for row in current if row["outcome"] == FOUND}
+    yield from ("", f"Bugs that no method found: {format_names(sorted(never_found))}.")
     if by_assertion := sum(row.get("by_assertion", False) for row in current):
-        yield from ("", f"In {by_assertion} of the `realistic` tries that found their bug, only a server's assertion showed it.")
-    yield from _format_method_conditions(current)
-
-
-def format_power_misses() -> Iterator[str]:
-    """Yield the table of the bugs that a default run or a search missed."""
-    rows = read_current_power_rows()
-    missed = {row["bug"] for row in rows if row["method"] != "periodic" and row["outcome"] != FOUND}
-    if missed:
-        yield from format_bug_table([row for row in rows if row["bug"] in missed])
-        methods = ",".join(method for method in METHODS if any(row["method"] == method for row in rows))
-        yield from format_source(f"./dev bench power --methods {methods} --seeds 3 --set-aside", "power", rows)
-    else:
-        yield "No bug was missed." if rows else NO_ROWS
+        yield f"In {by_assertion} of the `realistic` tries that found their bug, only a server's assertion showed it."
+    yield from _format_conditions("./dev bench power --methods METHOD --seeds N --set-aside", "power", current)
 
 
 def _count_losses(rows: Iterable[Row]) -> int:
@@ -202,23 +169,4 @@ def _describe_verdict(row: Row) -> str:
 def format_controls() -> Iterator[str]:
     """Yield the verdicts on the systems whose verdict is known."""
     rows = _read_current_rows("controls")
-    yield from (*_summarize_controls(rows), *_format_conditions("./dev prove controls", "controls", rows)) if rows else [NO_ROWS]
-
-
-def read_untuned_rows() -> list[Row]:
-    """Return the newest default runs on real systems with known bugs, unless their command has changed since."""
-    return [row for row in _read_current_rows("hunt_untuned") if row["line"] == UNTUNED.get(row["published"])]
-
-
-def format_hunt_untuned() -> Iterator[str]:
-    """Yield the verdicts of default runs on PySyncObj and on the versions that have published bugs."""
-    rows = read_untuned_rows()
-    if not rows:
-        yield NO_ROWS
-        return
-    sentences = [f"Of {len(rows)} runs, {_count(rows, VALID)} were VALID, and so missed the bug."]
-    sentences += [f"`{row['published']}`, seed {row['seed']}: {_describe_verdict(row)}." for row in rows if row["outcome"] != VALID]
-    if not_run := UNTUNED.keys() - {row["published"] for row in rows}:
-        sentences.append(f"There is no run of {format_names(sorted(not_run))}.")
-    yield " ".join(sentences)
-    yield from _format_conditions("./dev bench hunt --untuned", "hunt_untuned", rows)
+    yield from (*_summarize_controls(rows), *_format_conditions("./dev bench controls", "controls", rows)) if rows else [NO_ROWS]

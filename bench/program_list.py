@@ -1,4 +1,4 @@
-"""The programs that `./dev prove programs` sweeps, and what each promises."""
+"""The programs that `./dev bench programs` sweeps, and what each promises."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path, PurePosixPath
 
 import msgspec
-from evidence_blocks import Row, format_source, format_table, read_rows
+from evidence_blocks import Row, format_source, read_rows
 from validation import Validation, select_cases
 
 NAME = "public_projects"
@@ -122,22 +122,14 @@ def measure_project(project: Project, checkout: Path) -> Row:
 
 
 def format_public_projects() -> Iterator[str]:
-    """Yield the manual's table, with each project's first and latest result."""
+    """Yield the totals of the first and the latest tries."""
     projects, rows = read_projects(), read_rows(NAME)
     first = {row["case"]: row for row in reversed(rows)}
     latest = {row["case"]: row for row in rows}
     right_at_first, right_now = (sum(row["passed"] for row in results.values()) for results in (first, latest))
     yield f"`look` was right about **{right_at_first} of {len(projects)}** projects at the first try, and **{right_now}** after fixes."
-    yield ""
-    lines = [(each.repository, each.layout, _format_result(first[name]), _format_result(latest[name])) for name, each in projects.items()]
-    yield from format_table("repository on GitHub | layout | first try | latest", lines)
+    yield f"It first missed {', '.join(project.repository for name, project in projects.items() if not first[name]['passed']) or 'none'}."
     yield from format_source(f"./dev bench {NAME} --folder=FOLDER", NAME, [*first.values(), *latest.values()])
-
-
-def _format_result(row: Row) -> str:
-    """Return "right", or the kinds of the row's misses."""
-    kinds = dict.fromkeys(miss.partition(":")[0] for miss in row["misses"])
-    return f"wrong: {', '.join(kinds)}" if kinds else "right"
 
 
 def main() -> int:

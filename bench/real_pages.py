@@ -1,4 +1,4 @@
-"""Summarizes `./dev bench real` for docs/evidence/power.md and the README. Only an investigated run counts as having found a bug."""
+"""Summarizes `./dev bench real` for docs/evidence/ and the README. Only an investigated run counts as having found a bug."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 
 import evidence_blocks
 from evidence_blocks import Row, format_commits, format_names, format_range, format_source, format_table, read_rows
-from real_cases import BUGS, CASES, CONTROLS, HUNT, VERSIONS
+from real_cases import BUGS, CONTROLS, VERSIONS
 from untuned import ERROR, FOUND, OTHER, UNKNOWN, VALID
 
 BUG, FALSE_ALARM, DOCUMENTED, UNEXPLAINED = "bug", "false alarm", "documented", "unexplained"
@@ -83,13 +83,6 @@ def format_real_bugs() -> Iterator[str]:
     yield from format_source("./dev bench real", "real", rows)
 
 
-def format_real_findings() -> Iterator[str]:
-    """Return the table of the findings that explain a run which the page shows."""
-    shown = {name for part in CASES for row in read_part(part) for name in row["findings"]}
-    lines = ((f"`{name}`", finding["label"], finding["evidence"]) for name, finding in read_real_findings().items() if name in shown)
-    return format_table("finding | label | evidence", lines)
-
-
 def _summarize_controls(rows: Sequence[Row]) -> str:
     invalid = [row for row in rows if row["outcome"] in INVALID]
     undecided = sum(row["outcome"] in (UNKNOWN, ERROR) for row in rows)
@@ -107,24 +100,9 @@ def format_real_controls() -> Iterator[str]:
     if not rows:
         yield NO_ROWS
         return
-    yield from format_table("control | verdicts", ((f"`{name}`", _describe_runs(name, rows)) for name in CASES[CONTROLS]))
-    yield from ("", f"{_summarize_controls(rows)} The load average was {_format_load(rows)}.")
+    unexpected = dict.fromkeys(row["name"] for row in rows if row["outcome"] != VALID)
+    yield f"{_summarize_controls(rows)} Not always VALID: {format_names(unexpected)}."
     yield from format_source("./dev bench real --parts controls", "real", rows)
-
-
-def format_real_hunt() -> Iterator[str]:
-    """Yield what the searches on the newest versions found."""
-    rows = read_part(HUNT)
-    if not rows:
-        yield NO_ROWS
-        return
-    lines = (
-        (f"`{row['line']}`", round(row.get("searched_s", 0) / 60), row.get("runs", 0), row.get("undecided", 0), _describe_run(row))
-        for row in rows
-    )
-    yield from format_table("search | minutes | runs | undecided | result", lines)
-    yield from ("", f"The load average was {_format_load(rows)}.")
-    yield from format_source("./dev bench real --parts hunt", "real", rows)
 
 
 def describe_real_bugs() -> str:

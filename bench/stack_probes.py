@@ -1,4 +1,4 @@
-"""The writes with which `prove_stacks.py` probes an application and its database. They use no code of Splitbrain."""
+"""The writes with which `stacks.py` probes an application and its database. They use no code of Splitbrain."""
 
 from __future__ import annotations
 

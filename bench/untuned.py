@@ -1,4 +1,4 @@
-"""Shared code of the measurements without tuning (power.py, real.py, prove_controls.py and `hunt.py --untuned`): options, runs and rows.
+"""Shared code of the measurements without tuning (power.py, real.py, controls.py and `hunt.py --untuned`): options, runs and rows.
 
 A row's `outcome` is one of these:
 

@@ -1,6 +1,6 @@
-"""Shared code of the validations (`./dev prove`): runs the real command line, and stores results so that an interrupted run can continue.
+"""Shared code of the measurements (`./dev bench`): runs the real command line, and stores results so that an interrupted one can go on.
 
-A validation is a list of named cases. Each finished case is one line in bench/figures/NAME.jsonl, with its commit. A second call at the
+A measurement is a list of named cases. Each finished case is one line in bench/figures/NAME.jsonl, with its commit. A second call at the
 same commit runs only the cases that have not passed yet. `--again` runs all cases; `--since=COMMIT` keeps those that passed at that commit
 or a later one.
 """
@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json
 import os
-import shlex
 import subprocess
 import sys
 import time
@@ -94,20 +93,6 @@ class Validation:
             flush=True,
         )
         return row
-
-    def run_command(
-        self, name: str, line: str, want: int, judge: Callable[[int, str], dict[str, Any]] | None = None, timeout_s: float = 600
-    ) -> None:
-        """Run a splitbrain command as a case that passes with exit code `want`. `judge(code, output)` may add or override figures."""
-
-        def run() -> dict[str, Any]:
-            code, output, seconds = run_splitbrain(*shlex.split(line), timeout_s=timeout_s)
-            print("    $ splitbrain " + line)
-            print("\n".join("    " + text for text in output.splitlines()[-40:]))
-            figures = {"passed": code == want, "exit": code, "want": want, "command_s": round(seconds, 1)}
-            return {**figures, **(judge(code, output) if judge is not None else {})}
-
-        self.run_case(name, run)
 
     def _find_reusable_row(self, name: str) -> dict[str, Any] | None:
         """Return the case's newest row if it passed and is recent enough, else None."""

@@ -8,7 +8,7 @@ returned it. There are two rules:
 
 With these the checker is complete for sets without removes. If neither applies, sorting the reads by inclusion and then by invocation gives
 an order that respects real time. Each add goes right before the first read that has it, and whatever would forbid that is one of the rules
-here or in sweep.py. The validation of set-full in bench/ compares this with a search of all orders.
+here or in sweep.py. testkit/checkers/compare_set_full.py compares this with a search of all orders.
 
 Elements that may have been removed are ignored, so with removes the rules are sound but not complete.
 """

@@ -1,6 +1,6 @@
 """Pairs of independently written checkers that decide the same question, and chains of models of which each implies the next.
 
-The tests compare them on some hundred histories, and the agreement validation in bench/ on hundreds of thousands.
+The tests compare them on some hundred histories, and test_many_histories.py on as many as you like.
 """
 
 from __future__ import annotations

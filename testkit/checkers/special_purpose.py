@@ -1,6 +1,6 @@
 """One comparison for all special-purpose checkers: on small random histories, each is compared with its definition.
 
-A case supplies a random history, the expected result, and the checker. Every witness is verified too. The validation in bench/ runs the
+A case supplies a random history, the expected result, and the checker. Every witness is verified too. test_many_histories.py runs the
 same comparison on many more histories.
 """
 

@@ -1,4 +1,4 @@
-"""Runs the upgrade and membership faults on a real etcd cluster and measures their effect, for the tests and docs/evidence/faults.md.
+"""Runs the upgrade and membership faults on a real etcd cluster and measures their effect.
 
 Usage: python -P -m testkit.nemeses.change_clusters local|docker|ssh FOLDER (prints one JSON row per fault)
 """

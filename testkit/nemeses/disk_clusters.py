@@ -1,4 +1,4 @@
-"""Runs every disk fault on a real cluster and measures its effect, for the tests and docs/evidence/faults.md.
+"""Runs every disk fault on a real cluster and measures its effect.
 
 Usage: python -P -m testkit.nemeses.disk_clusters local|docker|ssh FOLDER (prints one JSON row per fault)
 """

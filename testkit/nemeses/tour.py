@@ -1,4 +1,4 @@
-"""Runs faults on a real cluster and observes each while it lasts and after its heal, for the tests and docs/evidence/faults.md.
+"""Runs faults on a real cluster and observes each while it lasts and after its heal.
 
 Three nodes (`docker_node.py`) report which peers they hear, their clock and their resources. Each fault is injected as in a real run. Its
 row is printed only if the effect appeared and was gone afterwards. Faults that need versions or membership are in `change_clusters.py`.

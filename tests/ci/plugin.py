@@ -59,7 +59,6 @@ class Runner:
     def pytest_collection_modifyitems(self, items):
         for item in items:
             item.user_properties.append(("id", item.nodeid))  # xdist may change the id
-            item.user_properties.append(("quick", choose_tier(list_markers(item)) is Tier.QUICK))  # for bench/guard_mutants.py
             item.add_marker(pytest.mark.xdist_group("clusters" if is_cluster(item) else item.nodeid.partition("::")[0]))
         kept = self._select(items)
         self.config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in kept])
@@ -112,7 +111,7 @@ class Runner:
             return False
         reason = report.longrepr[2].removeprefix("Skipped: ")
         if not skips.is_accepted(reason):
-            report.outcome, report.longrepr = "failed", f"skipped, which CI does not accept: {reason} (see docs/evidence/validation.md)"
+            report.outcome, report.longrepr = "failed", f"skipped, which CI does not accept: {reason} (see docs/development/ci.md)"
         return report.failed
 
     def _read_verdicts(self, item):

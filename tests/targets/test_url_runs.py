@@ -1,4 +1,4 @@
-"""Runs by URL against real servers. bench/prove_urls.py covers every kind of URL."""
+"""Runs by URL against real servers. test_url_kinds.py covers every kind of URL."""
 
 import re
 import shlex

@@ -9,8 +9,7 @@ from pathlib import Path
 import pytest
 
 TOP = Path(__file__).resolve().parents[2]
-COMMAND = re.compile(r"`(\./dev (prove|bench|test)|splitbrain) ")
-COMMIT = re.compile(r"`[0-9a-f]{7,8}\+?`")
+COMMAND = re.compile(r"`(\./dev (bench|test)|splitbrain) ")
 FIGURE = re.compile(r"<!-- figures: |\d of \d|\d ?%|\d s\b")
 SECTION = re.compile(r"^(?=#+ )", re.MULTILINE)
 
@@ -31,41 +30,32 @@ def test_the_pages_have_the_figures_of_the_stored_data(page):
 
 
 @pytest.mark.parametrize("name", sorted(path.name for path in (TOP / "docs/evidence").glob("*.md")))
-def test_each_section_with_figures_names_a_command_and_a_commit(name):
+def test_each_section_with_figures_names_a_command(name):
     sections = [" ".join(section.split()) for section in SECTION.split((TOP / "docs/evidence" / name).read_text())]
-    incomplete = [text[:60] for text in sections if FIGURE.search(text) and not (COMMAND.search(text) and COMMIT.search(text))]
-    assert not incomplete, "end a generated block with format_source(), or write the command and the commit beside the figures"
+    incomplete = [text[:60] for text in sections if FIGURE.search(text) and not COMMAND.search(text)]
+    assert not incomplete, "end a generated block with format_source(), or write the command beside the figures"
 
 
 @pytest.mark.parametrize(
     ("shown", "expected"),
-    [
-        (["b"], "Commit: `b`."),
-        (["c", "b", "c"], "Commits: `b`, `c`."),
-        (["e", "d", "c", "b"], "Commits: `b`, `c`, `d`, `e`."),
-        (["f", "e", "d", "c", "b"], "Commits: 5 from `b` to `f`."),
-        (["b", ""], "Commit: `b`, and some not recorded."),
-        ([""], "Commit: not recorded."),
-    ],
+    [(["b", "b"], "commit `b`"), (["c", "b", "c"], "2 commits"), (["b", ""], "unrecorded commits")],
 )
-def test_a_block_names_only_the_commits_of_the_rows_that_it_shows(page, monkeypatch, tmp_path, shown, expected):
-    (tmp_path / "trial.jsonl").write_text("".join(json.dumps({"commit": commit}) + "\n" for commit in ["", *"abcdefg"]))
-    monkeypatch.setattr("evidence_blocks.FIGURES", tmp_path)
-    _, source = page.format_source("./dev prove trial", "trial", [{"commit": commit} for commit in shown])
-    assert source == f"Command: `./dev prove trial`. {expected} [Data](../../bench/figures/trial.jsonl)."
+def test_a_block_names_a_commit_only_if_all_its_rows_are_from_it(page, shown, expected):
+    _, source = page.bugs_page.format_source("./dev bench trial", "trial", [{"commit": commit} for commit in shown])
+    assert expected in source
 
 
 @pytest.mark.parametrize(
     ("name", "case", "change", "shown"),
     [
-        ("crash_bugs", "Relink", {"right": 9}, "These failed: `Relink`"),
+        ("crash_bugs", "Relink", {"right": 9}, "`Relink`"),
         ("sweep", "etcd-new on 3", {"runs": 5, "valid": 4}, "1 of `etcd-new`"),
-        ("effects", "safe-gitea-star, run 1", {"verdict": "unknown"}, "| `safe-gitea-star` |"),
+        ("stacks", "pool-fixed", {}, "`pool-fixed`"),
     ],
 )
 def test_a_failed_case_is_named(page, monkeypatch, tmp_path, name, case, change, shown):
     figures = shutil.copytree(TOP / "bench/figures", tmp_path / "figures")
-    row = next(row for row in page.read_newest_rows(name) if row["case"] == case)
+    row = next(row for row in page.bugs_page.read_newest_rows(name) if row["case"] == case)
     with (figures / f"{name}.jsonl").open("a") as file:
         file.write(json.dumps({**row, **change, "passed": False}) + "\n")
     monkeypatch.setattr("evidence_blocks.FIGURES", figures)
@@ -73,7 +63,7 @@ def test_a_failed_case_is_named(page, monkeypatch, tmp_path, name, case, change,
 
 
 def test_anomalies_of_our_own_examples_are_not_counted(page, monkeypatch):
-    pages = page.series_pages
+    pages = page.bugs_page
 
     def count():
         return int(re.search(r"\d+", next(pages.format_track()))[0])
@@ -85,14 +75,14 @@ def test_anomalies_of_our_own_examples_are_not_counted(page, monkeypatch):
 
 
 def test_the_track_record_names_its_misses(page):
-    published = page.series_pages.judge_published()
+    published = page.bugs_page.judge_published()
     assert published["nats-6888"] and "nats-6888-control" not in published
     assert not published["etcd-17780"], "its run showed another anomaly"
-    assert f"{list(published.values()).count(False)} of {len(published)}" in " ".join(page.series_pages.format_published())
+    assert f"{list(published.values()).count(False)} of {len(published)}" in " ".join(page.bugs_page.format_published())
 
 
 def test_defects_are_called_model_labelled_and_their_aids_are_declared(page):
-    assert "model-labelled" in " ".join(page.series_pages.format_recordings())
+    assert "model-labelled" in " ".join(page.bugs_page.format_recordings())
     for script in (TOP / "bench" / "applications").glob("*/reproduce.py"):
         slows_database = any(word in script.read_text() for word in ("pg_sleep", "SLEEP(", "STALL"))
         assert slows_database == ("\naid = " in script.with_name("findings.toml").read_text()), script

@@ -89,7 +89,7 @@ def test_unsafe_settings_do_not_enter_the_share_of_the_seeded_bugs(bench, tmp_pa
     write_rows(tmp_path / "power.jsonl", [make_try("raft/a", "valid"), unsafe])
     shares = [line.split(" | ")[2] for line in pages.format_power() if line.startswith("| `")]
     assert shares == ["0 % (0 of 1)"]
-    assert "| `quorum_store` | 1 of 1 | 10 s | 40 s |" in pages.format_power_unsafe()
+    assert "| `quorum_store` | 1 of 1 | 10 s | 40 s |" in pages.format_unsafe_table([unsafe])
 
 
 def test_the_shares_keep_versions_and_set_aside_bugs_apart(bench, tmp_path):
@@ -106,7 +106,8 @@ def test_the_shares_keep_versions_and_set_aside_bugs_apart(bench, tmp_path):
         "| `default` | 1 open | 66 % (2 of 3) | 15 s | 40 s | 0 | 1 |",
         "| `default` | 1 set aside | 0 % (0 of 1) | - | - | 1 | 0 |",
     ]
-    assert list(pages.format_power_misses())[2:-2] == [
+    assert "`raft/b`" in " ".join(pages.format_power()), "no method found it"
+    assert list(pages.format_bug_table(pages.read_current_power_rows()))[2:] == [
         "| `raft/a` | 2 of 3; 1 unknown |",
         "| `raft/b` (set aside) | 0 of 1; 1 not-recovered |",
     ]

@@ -61,7 +61,7 @@ def test_a_newer_run_replaces_only_its_seed_and_inherits_no_finding(bench, monke
     runs = 2 * len(pages.VERSIONS)
     assert f" 1 of {runs}" in headline and str(runs - 1) in headline
     assert re.findall(r"`(\w+)`", headline) == ["older", "new"]
-    assert re.findall(r"`(\w+)`", " ".join(pages.format_real_findings())) == ["older"]
+    assert [name for row in pages.read_part("bugs") for name in row["findings"]] == ["older"]
 
 
 @pytest.mark.parametrize(("load", "is_admitted"), [(3.9, True), (4.0, False)])

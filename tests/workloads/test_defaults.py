@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.harness.core.registry import list_registered
-from testkit.twins.defaults import CAUGHT, REPORTED, play_defaults, try_broken, try_correct
+from testkit.twins.defaults import CAUGHT, REPORTED, SILENT, play_defaults, try_broken, try_correct
 from testkit.twins.table import TWINS
 
 
@@ -45,3 +45,14 @@ def test_set_without_reads_reports_that_it_cannot_detect_stale_reads():
     outcome, said = try_broken("set", 3, 1)
     assert outcome == REPORTED and "-w reads=0.02" in said
     assert play_defaults("set", 3, 1, broken=True, reads=0.02).valid is False
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("nodes", [1, 3, 5])
+@pytest.mark.parametrize("name", TWINS)
+def test_no_broken_twin_passes_silently_and_each_correct_one_is_valid(name, nodes):
+    outcome, remark = try_broken(name, nodes, 2)
+    assert outcome != SILENT, remark
+    expected = "unknown" if (name, nodes) == ("replicas", 1) else True  # one replica has nothing to be compared with
+    verdict = try_correct(name, nodes, 2)
+    assert verdict.valid == expected, verdict.reason

@@ -1,5 +1,5 @@
 # A library's project: a MySQL source with a replica, and a web server that stands idle. Nothing here knows of Splitbrain.
-# With a registry, replace `build` and `image` by `image: mysql:9`. Without one: ./dev prove projects mysql
+# With a registry, replace `build` and `image` by `image: mysql:9`. Without one: ./dev bench projects mysql
 version: "2.4"
 
 x-server: &server

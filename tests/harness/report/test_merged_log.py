@@ -1,4 +1,4 @@
-"""merged.log and the log in report.html, on scripted runs. bench/merged_log.py drives the page in a browser."""
+"""merged.log and the log in report.html, on scripted runs. test_log_in_browser.py drives the page in a browser."""
 
 import base64
 import json

@@ -64,6 +64,16 @@ def test_other_faults_are_seen_from_outside(kubernetes_lab, etcd):
 
 
 @pytest.mark.long
+def test_memory_limit_and_rolling_restart_are_seen_from_outside(kubernetes_lab, etcd):
+    measure(kubernetes_lab, etcd, "memory", "rolling")
+
+
+@pytest.mark.long
+def test_link_faults_work_without_nft(kubernetes_lab, etcd):
+    measure(kubernetes_lab, etcd, "partition", "delay", "reset", image=PYTHON)
+
+
+@pytest.mark.long
 def test_partition_that_leaks_without_nft_is_not_verified(kubernetes_lab, etcd):
     with kubernetes_lab.masquerading():
         measure(kubernetes_lab, etcd, "leak", image=PYTHON)

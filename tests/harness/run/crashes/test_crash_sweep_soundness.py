@@ -1,4 +1,4 @@
-"""A sweep finds each planted bug, passes correct stores, and says what its verdict covers. `./dev prove crash_bugs` tries ten seeds."""
+"""A sweep finds each planted bug, passes correct stores, and says what its verdict covers. `./dev bench crash_bugs` tries ten seeds."""
 
 import json
 import signal
