@@ -105,7 +105,7 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
         example = next((anomaly.message for anomaly in rest.anomalies if anomaly.type in types), "")
         return _reject(verdict, f"that loss is accepted, but it does not explain {_count_types(rest, types)}", example)
     statement = _state_loss(losing, len(fault_losses))
-    doubt = _doubt_count(verdict) or _doubt_limits(case, fault_losses) or _doubt_age(case, losing, losses) or _doubt_length(case, losses)
+    doubt = doubt_count(verdict) or _doubt_limits(case, fault_losses) or _doubt_age(case, losing, losses) or _doubt_length(case, losses)
     if divisible:
         doubt = UNDIVIDED
     if doubt:
@@ -142,7 +142,7 @@ def _may_be_several_losses(row: FaultCost, rows: Sequence[FaultCost], losses: Se
     return True
 
 
-def _doubt_count(verdict: Verdict) -> Reason | None:
+def doubt_count(verdict: Verdict) -> Reason | None:
     """Return a reason if undecided writes may add to the loss, or None."""
     for counts in filter(may_hide_loss, verdict.at_end):
         doubt = counts.doubts[0]
@@ -215,12 +215,17 @@ def _may_be_one_loss(losses: Sequence[FaultLoss]) -> bool:
 
 
 def _check_without_losses(case: Case, checker: Checker, rows: Sequence[FaultCost]) -> Verdict:
-    assert isinstance(checker, CountsLosses)
     periods = [_find_losable_period(row, row.max_loss_s) for row in rows if row.max_loss_s]
 
     def may_vanish(invocation: Op) -> bool:
         return any(from_s <= invocation.time / 1e9 <= to_s for from_s, to_s in periods)
 
+    return check_after_erasing(case, checker, may_vanish)
+
+
+def check_after_erasing(case: Case, checker: Checker, may_vanish: Callable[[Op], bool]) -> Verdict:
+    """Return the verdict on the history without its lost writes. See `CountsLosses` for `may_vanish`."""
+    assert isinstance(checker, CountsLosses)
     erased = History(list(case.history.ops), case.history.header)
     erased.replace_ops(checker.erase_lost_writes(erased, case.context, may_vanish))
     return checker.check(erased, case.context)

@@ -147,6 +147,10 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     _downgrade_if_nothing_observed(case, request, verdicts)
     deciding_checkers = {job.name: checkers[job.name] for job in jobs[False]}
     verdicts = accept_losses(case, request, deciding_checkers, verdicts)
+    if context.is_run:
+        from splitbrain.harness.check.unpromised_loss import excuse_power_loss
+
+        verdicts = excuse_power_loss(case, request, deciding_checkers, verdicts)
     verdicts = discard_if_tracer_lost(verdicts, context.events)
     verdicts = withdraw_after_discard(verdicts, history, context.events)
     verdicts |= check_dead_answers(history, context)

@@ -173,7 +173,9 @@ def _adds_to(match: Match, better: Sequence[Match]) -> bool:
 
     Settings that act through the same cause are all named, since each of them alone does the harm.
     """
-    rivals = [other for other in better if _get_cause(other) != _get_cause(match)]
+    if match.mechanism == "lone-copy":  # it never acts alone, but always with a failover or a power cut
+        return bool(match.explained)
+    rivals = [other for other in better if _get_cause(other) not in (_get_cause(match), "lone-copy")]
     return bool(match.explained.difference(*(other.explained for other in rivals)))
 
 

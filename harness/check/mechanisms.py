@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.check.causes import KILLING_EFFECTS, RunFaults, get_effect
 from splitbrain.harness.check.failovers import find_failovers
-from splitbrain.harness.check.intervals import FaultInterval, get_affected_nodes
+from splitbrain.harness.check.intervals import FaultInterval, get_affected_nodes, get_struck_nodes
 from splitbrain.harness.check.primary_terms import list_primaries_at
 from splitbrain.harness.check.windows import CUTTING_EFFECTS
 from splitbrain.harness.check.write_fates import Fates, Write
@@ -143,6 +143,24 @@ def blame_lone_primary(write: Write, evidence: Evidence) -> set[str]:
     return {primary for primary in blame_failover(write, evidence) if evidence.serving - {primary} <= unavailable}
 
 
+def blame_lone_copy(write: Write, evidence: Evidence) -> set[str]:
+    """Fit a write that was acknowledged while one node was apart from all others, and that a failover or a power cut took from it."""
+    active = [fault for fault in evidence.faults if fault.certain[0] <= write.ack.time <= _get_end(fault)]
+    losers = blame_failover(write, evidence) | blame_power_cut(write, evidence)
+    return {node for node in losers if evidence.serving - {node} <= find_separated({node}, active)}
+
+
+def find_separated(nodes: Collection[str], faults: Sequence[FaultInterval]) -> set[str]:
+    """Return the nodes that these faults keep down, or cut off from the given ones."""
+    separated: set[str] = set()
+    for fault in faults:
+        if get_effect(fault) in CRASHING_EFFECTS | CUTTING_EFFECTS:
+            struck = get_struck_nodes(fault.value)
+            other_side = get_affected_nodes(fault.value) - struck
+            separated |= other_side if other_side and not struck.isdisjoint(nodes) else struck
+    return separated
+
+
 def blame_crash(write: Write, evidence: Evidence) -> set[str]:
     """Fit a write that is among the last before a crash of all nodes, or of a primary that kept its role."""
     blamed: set[str] = set()
@@ -231,6 +249,7 @@ def blame_stale_read(read: Op, evidence: Evidence) -> set[str]:
 LOSS_RULES: Mapping[Mechanism, Callable[[Write, Evidence], set[str]]] = {
     "failover": blame_failover,
     "lone-primary": blame_lone_primary,
+    "lone-copy": blame_lone_copy,
     "crash": blame_crash,
     "power-cut": blame_power_cut,
     "replica-crash": blame_replica_crash,

@@ -46,7 +46,12 @@ def detect_instances(target: type[Target] | Target, containers: Mapping[str, Con
     """Return node -> the target's instance there, or {} if none serves clients, since helpers alone are not a system."""
     detected = {node: _recognise_with_sidecars(target, container) for node, container in containers.items()}
     instances = {node: instance for node, instance in detected.items() if instance is not None}
-    return instances if any(instance.serves for instance in instances.values()) else {}
+    if not any(instance.serves for instance in instances.values()):
+        return {}
+    shared = [node for node, instance in instances.items() if instance.is_shared]
+    users = [node for node, instance in instances.items() if instance.helpers]
+    used = _select_helpers(users, shared, containers) if users and shared else []
+    return {node: instance for node, instance in instances.items() if node in used or node not in shared}
 
 
 def _recognise_with_sidecars(target: type[Target] | Target, container: Container) -> Instance | None:
@@ -124,7 +129,7 @@ def _resolve_overlaps(found: Mapping[str, Mapping[str, Instance]], own: str) -> 
         remaining = {
             node: instance
             for node, instance in instances.items()
-            if name in (own, instance.system.lower()) or node not in found.get(instance.system.lower(), {})
+            if instance.is_shared or name in (own, instance.system.lower()) or node not in found.get(instance.system.lower(), {})
         }
         if any(instance.serves for instance in remaining.values()):
             kept[name] = remaining

@@ -9,14 +9,14 @@ import msgspec
 RISKS_EVENT = "risks"
 # How a setting does harm. harness/check/mechanisms.py has the evidence that each one needs.
 Mechanism = Literal[
-    "failover", "lone-primary", "crash", "power-cut", "replica-crash", "partition", "replica-read", "paused-read", "stale-read"
+    "failover", "lone-primary", "lone-copy", "crash", "power-cut", "replica-crash", "partition", "replica-read", "paused-read", "stale-read"
 ]
 
 
 class Change(msgspec.Struct, frozen=True, omit_defaults=True):
     """How a Compose override makes a fix.
 
-    program   what it configures: "redis", "postgres", "patroni", "mysql" (also for MariaDB), "nats" or "pg_basebackup"
+    program   what it configures: "redis", "postgres", "patroni", "mysql" (also for MariaDB), "nats", "kafka" or "pg_basebackup"
     settings  each as NAME=VALUE
     caution   what needs care when it is applied to existing data, in one sentence without a period
     obstacle  why no override can make it safely, as a clause
@@ -31,8 +31,8 @@ class Change(msgspec.Struct, frozen=True, omit_defaults=True):
 class Risk(msgspec.Struct, frozen=True, omit_defaults=True):
     """A setting that can lose writes or give stale reads. A verdict names it only if the evidence fits one of its mechanisms.
 
-    mechanisms  how it does harm: "failover", "lone-primary", "crash", "power-cut", "replica-crash", "partition", "replica-read",
-                "paused-read" or "stale-read"; see docs/reference/fixes.md
+    mechanisms  how it does harm: "failover", "lone-primary", "lone-copy", "crash", "power-cut", "replica-crash", "partition",
+                "replica-read", "paused-read" or "stale-read"; see docs/reference/fixes.md
     says        the setting's current value and its consequence, in one sentence without a period
     action      what to change, likewise
     options     the target's options that make this change, each as NAME=VALUE
@@ -56,12 +56,20 @@ class FoundRisk(msgspec.Struct):
     nodes: list[str]
 
 
+class UnsyncedReplicas(msgspec.Struct):
+    """The nodes with a run's data, in a system that may lose writes if all of them lose power. `says` is why it may, as a clause."""
+
+    nodes: list[str]
+    says: str
+
+
 class RecordedRisks(msgspec.Struct):
     """The fields of the event `risks`. `unread` maps each node whose settings could not be read to the reason."""
 
     found: list[FoundRisk] = []
     unread: dict[str, str] = {}
     fails_over: bool = False  # something should replace a failed primary
+    unsynced: UnsyncedReplicas | None = None
 
 
 class Fix(msgspec.Struct, omit_defaults=True):

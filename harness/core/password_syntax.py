@@ -54,6 +54,7 @@ _STATEMENTS = [
         r"""(?P<name>)(?<![^\s"'])[\w.*-]+:(?:[56]\d{3}|\*):[\w*-]+:[\w*-]+:(?![^\s:]*:)""",  # .pgpass
     )
 ]
+_JAAS_ACCOUNT = re.compile(rf"(?<!\S)user_[\w.@-]{{1,80}} *= *{_VALUE}")  # of Kafka or ZooKeeper
 # In these, a bracket ends the value.
 _ENCLOSED_STATEMENTS = [
     re.compile(rf"<{_NAME}>(?P<value>[^<\n]{{1,512}})</"),  # XML
@@ -96,6 +97,8 @@ def find_stated_passwords(text: str) -> list[str]:
     """Return the passwords in a command, a script or a configuration file."""
     text = text.replace("\\\n", " ")
     values = [match["value"] for pattern in _ENCLOSED_STATEMENTS for match in pattern.finditer(text) if is_secret_name(match["name"])]
+    if "LoginModule" in text:
+        values += [match["double"] or match["single"] or match["bare"] for match in _JAAS_ACCOUNT.finditer(text)]
     for pattern in _STATEMENTS:
         for match in pattern.finditer(text):
             if match["name"] in ("", "pwd") or is_secret_name(match["name"]):  # MongoDB's `pwd` is not the shell's PWD

@@ -26,6 +26,7 @@ from splitbrain.harness.core.util.user_code import PROGRAMMING_ERRORS, call_hook
 T = TypeVar("T")
 POLL_INTERVAL_S = 0.1
 RETRY_INTERVAL_S = 0.5
+RESTART_GRACE_S = 15.0  # for the run to start a server again that has given up its start by design
 LAST_TRY_S = 2.0  # the time limit of the extra probe in `find_still_down`
 PROBE_TIMEOUT_S = 5.0  # timeout of one attempt, since a paused or isolated node does not answer
 ANNOUNCE_AFTER_S, ANNOUNCE_EVERY_S = 2.0, 15.0  # when the user is told which nodes have not recovered yet
@@ -217,6 +218,8 @@ async def _poll_until_ready(
     awaited = {} if awaited is None else awaited
     awaited[access.node.name] = "it has not answered yet"
     last_reply, tries = "it was never probed", 0
+    may_start_again = access.node.instance is not None and bool(access.node.instance.early_exits)
+    restart = Deadline(RESTART_GRACE_S)
     while left_s := deadline.left():
         tries += 1
         limit_s = min(scale_limit(PROBE_TIMEOUT_S), max(0.1, left_s))
@@ -243,7 +246,9 @@ async def _poll_until_ready(
             return f"{error.seen} ({last_reply})", tries
         except Exception:
             pass
-        if status is not None and not status.running and status.exit_code is not None and tries > 3:
+        if status is None or status.running or status.exit_code is None:
+            restart = Deadline(RESTART_GRACE_S)
+        elif tries > 3 and not (may_start_again and restart.left()):
             return f"{EXITED} {status.exit_code} ({last_reply})", tries
         await asyncio.sleep(POLL_INTERVAL_S)
     return last_reply, tries

@@ -30,7 +30,7 @@ def _list_server_limits(application: Application) -> Iterator[str]:
     brokers = {name for name, container in application.containers.items() if list_programs(container).intersection(OTHER_SERVERS)}
     for system in detect_systems(application.containers):
         if system.target in BROKERS:
-            brokers.update(system.instances)
+            brokers.update(name for name, instance in system.instances.items() if instance.serves)
         if system.target == "postgres":
             for name in system.instances:
                 with contextlib.suppress(OSError, queries.import_driver("postgres").Error):  # opening its store has explained that

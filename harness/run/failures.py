@@ -5,7 +5,15 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.store.assessment import FAILURES, POWER_CUT, PRIMARY_ISOLATION, PRIMARY_KILL, PRIMARY_STOP, REPLICA_RESTART
+from splitbrain.harness.store.assessment import (
+    ALL_FAILURES,
+    CONTROLLER_KILL,
+    POWER_CUT,
+    PRIMARY_ISOLATION,
+    PRIMARY_KILL,
+    PRIMARY_STOP,
+    REPLICA_RESTART,
+)
 
 OPENING_REQUESTS, MIN_OPENING_S = 80, 1.0  # before the failure, so that it has writes to lose
 RESTART_S = 1.0  # how long a node stays down if no takeover is awaited
@@ -22,6 +30,7 @@ class Layout(NamedTuple):
     fails_over  something should replace a failed primary
     has_front   the load goes through another container: an application or a proxy
     without_data  the containers that a selector would take for replicas, although they store nothing
+    controller  the container that chooses the primaries, if it is none itself
     """
 
     data_nodes: int
@@ -30,6 +39,7 @@ class Layout(NamedTuple):
     failover_s: float
     has_front: bool = False
     without_data: tuple[str, ...] = ()
+    controller: str = ""
 
     @property
     def has_replicas(self) -> bool:
@@ -62,14 +72,15 @@ class Failure(NamedTuple):
 
 def design_failure(name: str, layout: Layout, rate: float) -> Failure:
     """Return the failure of this name, under a load of `rate` requests a second. Raise UsageError if there is none."""
-    if name not in FAILURES:
-        raise UsageError(f"the plan has the unknown failure {name!r}", way_out=f"available: {', '.join(FAILURES)}")
+    if name not in ALL_FAILURES:
+        raise UsageError(f"the plan has the unknown failure {name!r}", way_out=f"available: {', '.join(ALL_FAILURES)}")
     subject = _name_failing_node(layout)
     failure = {
         REPLICA_RESTART: _restart_replica(layout),
         PRIMARY_STOP: Failure(f"{subject} is stopped", {"fault": "stop", "force": True, **_keep_away(layout, RESTART_S)}),
         PRIMARY_KILL: Failure(f"{subject} is killed", {"fault": "kill", **_keep_away(layout, RESTART_S)}),
         PRIMARY_ISOLATION: Failure(f"{subject} is isolated", {"fault": _choose_isolation(layout), **_keep_away(layout, ABSENCE_S)}),
+        CONTROLLER_KILL: _kill_controller(layout),
         POWER_CUT: _cut_power(layout),
     }[name]
     return failure._replace(line={"at": max(MIN_OPENING_S, OPENING_REQUESTS / rate), **failure.line})
@@ -89,6 +100,11 @@ def _restart_replica(layout: Layout) -> Failure:
     if layout.data_nodes == 1 or layout.primaries:
         return failure._replace(inapplicable="it has no replica")
     return failure._replace(inapplicable="no node is known as the primary, so the next failure covers this one")
+
+
+def _kill_controller(layout: Layout) -> Failure:
+    line = {"fault": "kill", "target": layout.controller or "primary-or-one", "for": ABSENCE_S + layout.failover_s}
+    return Failure("the active controller is killed", line, "" if layout.controller else "it has no controller besides the primary")
 
 
 def _keep_away(layout: Layout, least_s: float) -> dict[str, Any]:

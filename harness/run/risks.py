@@ -38,7 +38,10 @@ async def record_risks(setup: Setup, access: Access, emit: Callable[[str, Mappin
     recorded.fails_over = target.elections and setup.plan.admission.fails_over
     if setup.application is not None:
         recorded.found = [_qualify_client_risk(each) if each.client else each for each in recorded.found]
-    if recorded.found or recorded.unread:
+    recorded.unsynced = target.find_unsynced_replicas(access.site)
+    for caveat in target.list_caveats():
+        emit("untested", {"says": caveat})
+    if recorded.found or recorded.unread or recorded.unsynced:
         emit(RISKS_EVENT, msgspec.to_builtins(recorded))
 
 

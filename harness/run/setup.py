@@ -126,7 +126,13 @@ class Setup(NamedTuple):
         primaries = max(1, sum("primary" in role.split() for role in admission.roles)) if has_leader else 0
         has_front = bool(self.plan.via) or self.application is not None
         return Layout(
-            data_nodes, primaries, self.target.elections and admission.fails_over, self.failover_s, has_front, admission.without_data
+            data_nodes,
+            primaries,
+            self.target.elections and admission.fails_over,
+            self.failover_s,
+            has_front,
+            admission.without_data,
+            admission.controller,
         )
 
     def design_failure(self) -> Failure:

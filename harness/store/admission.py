@@ -22,6 +22,7 @@ class Admission(msgspec.Struct, frozen=True):
     topology            that of the surveyed nodes, for commands that choose episodes before a cluster is up
     roles               those that the survey has found for the data nodes
     without_data        the containers that `topology` counts as data nodes, although the survey has found that they store nothing
+    controller          the container of `Survey.controller`
     """
 
     inspected: bool = False
@@ -35,3 +36,4 @@ class Admission(msgspec.Struct, frozen=True):
     topology: Topology | None = None
     roles: tuple[str, ...] = ()
     without_data: tuple[str, ...] = ()
+    controller: str = ""

@@ -27,6 +27,8 @@ FAILURES = REPLICA_RESTART, PRIMARY_STOP, PRIMARY_KILL, PRIMARY_ISOLATION, POWER
     "primary-isolation",
     "power-cut",
 )
+CONTROLLER_KILL = "controller-kill"  # only where a survey names a controller
+ALL_FAILURES = (*FAILURES[:-1], CONTROLLER_KILL, POWER_CUT)
 EPISODES = "episodes"  # in place of a failure: the part that plays the default episodes after the rows
 
 

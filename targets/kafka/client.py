@@ -11,24 +11,15 @@ from functools import partial
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, MicroOp, Result
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.kafka.brokers import Brokers
-from splitbrain.targets.kafka.connection import MECHANISMS
 from splitbrain.targets.kafka.errors import BrokerError, fail_definitely, retry
 from splitbrain.targets.kafka.groups import Member
-from splitbrain.targets.kafka.partitions import ACKS, WAIT_SHARE, Partitions
+from splitbrain.targets.kafka.partitions import WAIT_SHARE, Partitions
 from splitbrain.targets.kafka.records import Fetched, encode_batch
-from splitbrain.targets.kafka.transactions import TRANSACTION_TIMEOUT_S, Transactions
+from splitbrain.targets.kafka.transactions import Transactions
 
-OPTIONS: Mapping[str, Option] = {
-    "acks": Option("all", "who must have a record before it is acknowledged: all in-sync replicas, or the leader", choices=tuple(ACKS)),
-    "user": Option("", "user name for SASL"),
-    "password": Option("", "password for SASL", secret=True),
-    "mechanism": Option("PLAIN", "SASL mechanism", choices=MECHANISMS),
-    "transaction_timeout": Option(TRANSACTION_TIMEOUT_S, "seconds after which a broker may abort an abandoned transaction"),
-}
 RETRY_SHARE = 0.75  # of an operation's time limit, for reads that must be complete
 END_NOT_READABLE = "the end of the log is not readable yet: it is not replicated, or a transaction is open"
 

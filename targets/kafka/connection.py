@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import struct
 from collections.abc import AsyncIterator, Mapping
-from dataclasses import dataclass, field
 from typing import Any
 
 from kafka.net.sasl.scram import ScramClient
@@ -19,10 +18,9 @@ from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from splitbrain.harness.core.errors import AccessError, Definite, Indefinite
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.kafka.errors import check_code, name_error
+from splitbrain.targets.kafka.options import CLIENT_PORT, MECHANISMS, Login
 
-CLIENT_PORT = 9092
 CLIENT_ID = "splitbrain"
-MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
 MAX_ANSWER_BYTES = 1 << 28  # the start of a TLS alert or of an HTTP response reads as a larger size
 
 # The oldest and newest version in which each request means what this package expects. Kafka 3.0 has all of these ranges,
@@ -51,15 +49,6 @@ VERSIONS = {
     "SaslHandshakeRequest": (1, 1),
     "SyncGroupRequest": (0, 3),
 }
-
-
-@dataclass(frozen=True)
-class Login:
-    """Credentials for SASL."""
-
-    mechanism: str
-    user: str
-    password: str = field(repr=False)
 
 
 def read_login(options: Mapping[str, Any]) -> Login | None:

@@ -18,9 +18,9 @@ from splitbrain.targets.kafka.admin import NO_LEADER, Partition, read_metadata
 from splitbrain.targets.kafka.brokers import SURVEY_SHARE, Brokers
 from splitbrain.targets.kafka.connection import Connection
 from splitbrain.targets.kafka.errors import REQUEST_ERRORS, BrokerError, check_code, classify_send_error, fail_definitely
+from splitbrain.targets.kafka.options import ACKS
 from splitbrain.targets.kafka.records import Fetched, decode_batches
 
-ACKS = {"all": -1, "1": 1}
 READ_COMMITTED = 1
 CONSUMER, DEBUGGING_CONSUMER = -1, -2  # replica ids; the second is told the log's end instead of the high watermark
 LATEST, EARLIEST = -1, -2

@@ -18,10 +18,10 @@ from kafka.protocol.producer import AddPartitionsToTxnRequest, EndTxnRequest, In
 from splitbrain.harness.core.errors import Indefinite
 from splitbrain.targets.kafka.brokers import TRANSACTION_COORDINATOR, Brokers
 from splitbrain.targets.kafka.errors import check_code, name_error, retry
+from splitbrain.targets.kafka.options import TRANSACTION_TIMEOUT_S
 from splitbrain.targets.kafka.partitions import Partitions
 from splitbrain.targets.kafka.records import Producer, encode_batch
 
-TRANSACTION_TIMEOUT_S = 5.0
 BUSY = ("CONCURRENT_TRANSACTIONS", "COORDINATOR_LOAD_IN_PROGRESS")  # the first: the previous transaction's markers are still on their way
 BUSY_SHARE = 0.7  # of an operation's time limit
 

@@ -17,6 +17,8 @@ FILE_SUFFIX, MAX_SECRET_BYTES = "_FILE", 1000  # a larger file is not a user nam
 CONFIG_ARGUMENT, MAX_CONFIG_BYTES = re.compile(r"(?:-[\w.-]+=)?(/.+\.(?:json|hcl))"), 1 << 16
 YAML_ARGUMENT = re.compile(r"[^\s-]\S*\.ya?ml")
 DEFAULT_CONFIGS = {"repmgrd": "/etc/repmgr.conf", "mongod": ""}  # programs whose file may have any name -> the one without -f
+KAFKA_CLASSES = ("kafka.Kafka", "io.confluent.support.metrics.SupportedKafka")
+JAAS_OPTION = "-Djava.security.auth.login.config"
 
 
 ReadFile = Callable[[str, int], str | None]  # (path in a container, size limit) -> its text; None if it is missing, larger or not text
@@ -39,10 +41,20 @@ def _read_file_variables(read: ReadFile, env: Mapping[str, str]) -> dict[str, st
     return values
 
 
+def find_kafka_config(argv: Sequence[str]) -> str:
+    """Return the path of a Kafka server's properties file, or "" if this is another program."""
+    program = posixpath.basename(argv[0]) if argv else ""
+    if program in KAFKA_CLASSES:  # the native image
+        return find_option_value(argv, "--config")
+    return find_option_value(argv, *KAFKA_CLASSES) if program == "java" else ""
+
+
 def find_main_config(processes: Sequence[Sequence[str]]) -> tuple[str, str]:
-    """Return "nats" or "patroni", and the path of the configuration in its arguments; two empty strings if there is none."""
+    """Return "kafka", "nats" or "patroni", and the path of the configuration in its arguments; two empty strings if there is none."""
     for argv in filter(None, processes):
         names = [posixpath.basename(word) for word in argv]
+        if path := find_kafka_config(argv):
+            return "kafka", path
         if names[0] == "nats-server":
             return "nats", find_option_value(argv, "-c", "--c", "-config", "--config")
         if names[0].startswith(("python", "patroni")) and names[-2:-1] in (["patroni"], ["patroni.py"]):
@@ -59,6 +71,8 @@ def _read_config_files(read: ReadFile, processes: Sequence[tuple[str, ...]], wor
             path = find_option_value(argv, "-f", "--config", "--config-file") or DEFAULT_CONFIGS[program]
             if path.startswith("/"):
                 paths.add(path)
+        if properties := find_kafka_config(argv):
+            paths.update(posixpath.join(working_folder, path) for path in (properties, find_option_value(argv, JAAS_OPTION)) if path)
         if any("patroni" in word for word in argv):  # it may be started as a script; its login and its store are in that file
             paths.update(posixpath.join(working_folder, word) for word in argv if YAML_ARGUMENT.fullmatch(word))
     program, path = find_main_config(processes)

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import threading
 from collections.abc import Mapping, Sequence
 from typing import Any, cast
 
 from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker.copies.editor import CopyEditor
-from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.exit_reports import ExitReports
 from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit, inspect_exit
 from splitbrain.harness.clusters.docker.lasting_changes import Baseline
@@ -123,7 +124,18 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
         self.finished |= {node} if exit_event.finished else set()
         _, closed_s = self._containers.find_lifetime(node)
         ending = inspect_exit(self._connected_engine, self._containers.container(self._node(node)), closed_s)
-        self._exit_reports.report(exit_event.kind, {"node": node, "code": code, "says": exit_event.says, **ending})
+        why_early = self._containers.explain_early_exit(self._node(node))
+        if exit_event.kind != "unexpected-exit" or not why_early:
+            self._exit_reports.report(exit_event.kind, {"node": node, "code": code, "says": exit_event.says, **ending})
+        elif not ending.get("restarts"):
+            self._start_again(self._node(node), why_early)
+
+    def _start_again(self, node: Node, why: str) -> None:
+        """Do what an operator or a restart policy would do for a server that gave up its start by design, and warn about it."""
+        says = f"a server gave up its start because {why}, and the run started it again; without `restart: on-failure`, yours stays down"
+        self._emit_threadsafe("untested", {"node": node.name, "says": says})
+        labels = run_labels(self.run_id, self.spec.owner_pid, "holds")
+        threading.Thread(target=self._containers.start_again, args=(node, labels), daemon=True).start()
 
     def _emit_exit(self, kind: str, fields: Mapping[str, Any]) -> None:
         if kind == "exit-apart" and self._health is not None:  # no checker reports these

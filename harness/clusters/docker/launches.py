@@ -20,6 +20,7 @@ from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.written_secrets import has_written_secret
 
 LAUNCHES_EVENT = "launches"
+BITNAMI_KAFKA_FILE = "/bitnami/kafka/config/server.properties"  # with it, that image ignores its variables
 
 
 class ServiceLaunch(msgspec.Struct, omit_defaults=True):
@@ -27,9 +28,10 @@ class ServiceLaunch(msgspec.Struct, omit_defaults=True):
 
     entrypoint, command  those of its image; None for one with a secret
     variables        the names of those that have a value
-    config_path      the configuration that Patroni or NATS was started with
+    config_path      the configuration that Kafka, Patroni or NATS was started with
     config_text      Patroni's, without comments, if a changed copy may be mounted over it
-    config_obstacle  otherwise why not, as a predicate
+    config_obstacle  otherwise why not, as a predicate; for Kafka, why variables do not change it
+    program          the one that has `config_path`
     """
 
     service: str
@@ -40,6 +42,7 @@ class ServiceLaunch(msgspec.Struct, omit_defaults=True):
     config_path: str = ""
     config_text: str = ""
     config_obstacle: str = ""
+    program: str = ""
 
 
 def describe_launches(engine: Engine, nodes: Sequence[Node]) -> dict[str, Any]:
@@ -60,9 +63,12 @@ def _inspect(engine: Engine, node: Node) -> ServiceLaunch:
     launch.variables = [name for name, _, value in assignments if value]
     program, path = find_main_config([line.split() for line in list_processes(engine, container)])
     if path:
+        launch.program = program
         launch.config_path = posixpath.normpath(posixpath.join(config.get("WorkingDir") or "/", path))
     if path and program == "patroni":
         launch.config_text, launch.config_obstacle = _read_yaml(engine, container, launch.config_path)
+    if program == "kafka" and read_small_file(engine, container["Id"], BITNAMI_KAFKA_FILE, MAX_CONFIG_BYTES):
+        launch.config_obstacle = "is copied from a mounted file"
     return launch
 
 

@@ -30,6 +30,7 @@ from splitbrain.harness.core.protocols.target import Node, Service
 from splitbrain.harness.core.util.deadlines import scale_limit
 
 KILL_TIMEOUT_S, LAST_OUTPUT_TIMEOUT_S, POLL_INTERVAL_S, STATE_UPDATE_TIMEOUT_S = 12, 1.0, 0.02, 2.0
+MAX_SHUTDOWN_S = 60.0  # an older line is not the reason for an exit
 REMOVED = "its container was removed from outside the run"
 STOPPED = "its container was stopped with `docker stop`, so it stays down"
 UnexpectedExit = Callable[[str, int, str], None]  # node, exit code, last output; called in the events thread
@@ -65,6 +66,8 @@ class NodeContainers:
         self._signals: Counter[tuple[str, str]] = Counter()  # (node, the time of a start) -> our kills and stops of that start
         self._signals_lock = threading.Lock()
         self._stopped_externally: set[str] = set()  # nodes that were stopped from outside
+        self._held_down: set[str] = set()  # nodes that the run has killed or stopped, and not started since
+        self._starting = threading.RLock()
         self.snapshots: dict[str, ContainerSnapshot] = {}  # last seen state; start events update the addresses
 
     @property
@@ -178,8 +181,31 @@ class NodeContainers:
         wanted: dict[str, Sequence[NetworkAddresses]] = dict.fromkeys(by_name, ())
         if self._created is None:
             wanted |= {node.name: snapshot.came_from for node in nodes if not (snapshot := self.inspect(node)).running}
-        with self._engine.translate_errors("starting containers"):
+        with self._starting, self._engine.translate_errors("starting containers"):
+            self._held_down.difference_update(by_name)
             return AddressRestorer(self._engine, labels, helper_tag()).start(wanted, lambda name: self.start(by_name[name]))
+
+    def explain_early_exit(self, node: Node) -> str:
+        """Return why the process that has just ended gave up its start by design, or "" if its output does not say that it did."""
+        known = node.instance.early_exits if node.instance is not None else {}
+        if not known:
+            return ""
+        began_s, ended_s = self.find_lifetime(node.name)
+        output = "\n".join(self._logs[node.name].writer.list_lines(max(began_s, ended_s - MAX_SHUTDOWN_S), ended_s))
+        return next((why for line, why in known.items() if line in output), "")
+
+    def start_again(self, node: Node, labels: Mapping[str, str]) -> None:
+        """Start a node that has exited, unless a fault has taken it down meanwhile. If that fails, the node does not recover."""
+        with self._starting, contextlib.suppress(SetupError, LostError):
+            if node.name not in self._held_down and not self._closing:
+                self.inspect_with_pids(node)  # waits until the Engine shows the exit
+                self.start_all([node], labels)
+
+    def _hold_down(self, node: Node) -> None:
+        """Keep `start_again` from undoing a fault."""
+        if node.instance is not None and node.instance.early_exits:
+            with self._starting:
+                self._held_down.add(node.name)
 
     def restore(self, nodes: Sequence[Node], labels: Mapping[str, str]) -> tuple[list[str], dict[str, str]]:
         """Start the nodes that are down, unless their owner removed or stopped them.
@@ -217,6 +243,7 @@ class NodeContainers:
 
     def kill(self, node: Node) -> None:
         """Send SIGKILL to all processes of the container and wait until they are gone. The exit is marked as expected."""
+        self._hold_down(node)
         snapshot = self.inspect(node)
         if not snapshot.running:
             return
@@ -236,6 +263,7 @@ class NodeContainers:
 
     def stop(self, node: Node, limit_s: float) -> bool:
         """Send the stop signal, then SIGKILL after `limit_s`. Return True if it exited in time. The exit is marked as expected."""
+        self._hold_down(node)
         snapshot = self.inspect(node)
         if not snapshot.running:
             return True

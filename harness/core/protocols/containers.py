@@ -123,6 +123,9 @@ class Instance(msgspec.Struct, frozen=True):
     keeps_connections  the members of one cluster are always connected, so those that are not belong to another
     syncs      whether its command line and files make it sync each write, if the server cannot be asked; None if they do not tell
     member_id  the id by which the system refers to this node, such as a Kafka broker's; "" if its configuration does not tell
+    settings   what else the target has read in the container and needs later; it must have no secrets
+    is_shared  it is a server of one of the `helpers`, and is a node only if this system uses it, as Kafka may use a ZooKeeper
+    early_exits  what it logs before it gives up a start by design -> why it does, as a clause; in Docker, a run then starts it again
     """
 
     system: str
@@ -139,6 +142,9 @@ class Instance(msgspec.Struct, frozen=True):
     keeps_connections: bool = False
     syncs: bool | None = None
     member_id: str = ""
+    settings: Mapping[str, str] = {}
+    is_shared: bool = False
+    early_exits: Mapping[str, str] = {}
 
     def __hash__(self) -> int:
         """Hash without the mappings, so that a node with an instance can be a dictionary key."""
@@ -176,6 +182,7 @@ class Survey(NamedTuple):
     data_folders  node -> the folders in which its server says that it keeps data; a node that does not tell is left out
     cache       the setting by which every server's persistence is explicitly switched off; "" if there is none
     without_data  the nodes that look like its servers but store nothing, such as arbiters
+    controller  the node that now chooses the primaries, if it is none itself; an assessment then kills it too
     """
 
     roles: Mapping[str, str] = {}
@@ -205,6 +212,7 @@ class Survey(NamedTuple):
     data_folders: Mapping[str, tuple[str, ...]] = {}
     cache: str = ""
     without_data: tuple[str, ...] = ()
+    controller: str = ""
 
 
 def parse_start_time(text: object) -> float:

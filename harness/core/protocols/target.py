@@ -16,7 +16,7 @@ import msgspec
 
 from splitbrain.harness.core.durations import AssumedSeconds
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.fixes import Risk
+from splitbrain.harness.core.fixes import Risk, UnsyncedReplicas
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
@@ -501,6 +501,17 @@ class Target:
 
     async def read_client_risks(self, access: Access) -> Sequence[Risk]:
         """Return the risks in how clients use this node, such as a weak write concern. Called like `read_server_risks`."""
+        return ()
+
+    def find_unsynced_replicas(self, site: Site) -> UnsyncedReplicas | None:
+        """Return the nodes with the run's data, if the manual promises durability only by replication. Called after `set_up`.
+
+        A loss when all of them lose power is then shown, but is invalid only beyond --max-loss.
+        """
+        return None
+
+    def list_caveats(self) -> Sequence[str]:
+        """Return warnings for the verdict on how the owner's data is less safe than the run's. Called after `set_up`."""
         return ()
 
     def list_overrides(self) -> Sequence[str]:

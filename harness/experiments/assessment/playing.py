@@ -39,7 +39,16 @@ from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.selection import UNTOUCHED
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.store.assessed_rows import AssessedRow
-from splitbrain.harness.store.assessment import EPISODES, FAILURES, PARTS_FOLDER, AssessedService, AssessmentRecord, Part, write_assessment
+from splitbrain.harness.store.assessment import (
+    ALL_FAILURES,
+    EPISODES,
+    FAILURES,
+    PARTS_FOLDER,
+    AssessedService,
+    AssessmentRecord,
+    Part,
+    write_assessment,
+)
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import Plan
@@ -79,7 +88,8 @@ class Assessment:
                 self._list_untestable_rows(service, error)
                 continue
             self._record.services.append(service.describe())
-            self._record.parts += [_list_row(service, set_up_row(decision, failure)) for failure in FAILURES]
+            failures = ALL_FAILURES if service.system is not None and service.system.controller else FAILURES
+            self._record.parts += [_list_row(service, set_up_row(decision, failure)) for failure in failures]
             obtain_consent(decision)
             self._admitted[service.name] = decision
         if not self._admitted:

@@ -8,7 +8,7 @@ from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED
 from splitbrain.harness.check.assessment import lacks_only_time
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.verdict import CUT_SHORT
-from splitbrain.harness.report.assessment.rows import describe_service, get_assessed
+from splitbrain.harness.report.assessment.rows import describe_service, explain_unpromised_loss, get_assessed
 from splitbrain.harness.report.violations import has_lost_only_unacknowledged
 from splitbrain.harness.store.accepted_rows import LOST_WRITE, OUTAGE_TYPES
 from splitbrain.harness.store.assessed_rows import AssessedRow
@@ -34,11 +34,22 @@ def write_headline(results: Results) -> str:
     assessed = get_assessed(results)
     deciding = {row.service for row in (*results.assessment, *assessed.episodes) if row.valid == results.valid}
     services = sorted(assessed.services, key=lambda service: (service.name not in deciding, bool(service.cache)))
-    clauses = [f"{describe_service(service)} {_describe_outcome(results, service)}" for service in services]
+    clauses = [
+        f"{describe_service(service)} {_describe_outcome(results, service)}{_describe_unpromised(results, service)}" for service in services
+    ]
     headline = "; ".join(clauses) or "no failure was played"
     if results.valid == "unknown" and any(reason.code == CUT_SHORT for reason in results.reasons):
         headline = f"the run was cut short: {headline}"
     return escape_line(headline)
+
+
+def _describe_unpromised(results: Results, service: AssessedService) -> str:
+    """Return the end of a service's clause if it has a loss that its manual allows; else ""."""
+    for row in (*results.assessment, *get_assessed(results).episodes):
+        if row.service == service.name and row.lost and (why := explain_unpromised_loss(results.parts[row.part])):
+            occasion = "all replicas lose power" if service.nodes > 1 else "it loses power"
+            return f"; it loses writes when {occasion} ({why})"
+    return ""
 
 
 def _describe_outcome(results: Results, service: AssessedService) -> str:
@@ -50,7 +61,7 @@ def _describe_outcome(results: Results, service: AssessedService) -> str:
         first, *others = harms.items()
         clauses = [f"{first[0]} in {first[1]} of {format_count(len(rows), 'failure')}", *(f"{harm} in {count}" for harm, count in others)]
         return ", and ".join(clauses)
-    outcome = _describe_passed_rows(rows, sum(failure != EPISODES for failure in missing), service)
+    outcome = _describe_passed_rows(results, rows, sum(failure != EPISODES for failure in missing), service)
     if harms := _count_harms(results, episodes):
         return f"{' and '.join(harms)} under combined faults; it {outcome}"
     if EPISODES in missing or any(row.valid == "unknown" and not lacks_only_time(row) for row in episodes):
@@ -60,7 +71,7 @@ def _describe_outcome(results: Results, service: AssessedService) -> str:
     return outcome
 
 
-def _describe_passed_rows(rows: Sequence[AssessedRow], missing: int, service: AssessedService) -> str:
+def _describe_passed_rows(results: Results, rows: Sequence[AssessedRow], missing: int, service: AssessedService) -> str:
     """Describe rows of which none is invalid."""
     if not rows:
         return "has no tested failure"
@@ -68,6 +79,8 @@ def _describe_passed_rows(rows: Sequence[AssessedRow], missing: int, service: As
     if undecided := missing + sum(row.valid is not True for row in rows):
         return f"has no verdict for {undecided} of {total}"
     excused = [row for row in rows if row.findings or row.lost]
+    if excused and all(not row.findings and explain_unpromised_loss(results.parts[row.part]) for row in excused):
+        return f"kept its promises in {total}"
     if excused and service.cache and all(finding.is_cache_loss for row in excused for finding in row.findings):
         return f"loses writes in {len(excused)} of {total}, as a cache may"
     if excused:

@@ -18,6 +18,7 @@ from splitbrain.harness.report.assessment.rows import (
     describe_absence,
     describe_broken_nodes,
     describe_part,
+    explain_unpromised_loss,
     format_seconds,
     get_assessed,
     list_played,
@@ -49,6 +50,7 @@ def describe_findings(results: Results) -> Iterator[Part]:
     yield "undecided", _collect(results, _describe_doubts)
     yield REST_LABEL, _collect(results, _describe_remarks)
     yield "accepted", _collect(results, _describe_accepted)
+    yield "not promised", _collect(results, _describe_unpromised)
     caches = [service for service in assessed.services if service.cache]
     yield "cache", [f"{cache.name} has {cache.cache}, so its losses fail nothing; with --max-loss 0s they do" for cache in caches]
     yield "failover", _describe_takeovers(results)
@@ -174,8 +176,14 @@ def _describe_remarks(row: AssessedRow, own: Results) -> list[str]:
 
 
 def _describe_accepted(row: AssessedRow, own: Results) -> Iterator[str]:
-    yield describe_accepted_loss(own)
+    if not explain_unpromised_loss(own):
+        yield describe_accepted_loss(own)
     yield from (f"{finding.type} ×{finding.count:,} ({finding.accepted})" for finding in row.findings if finding.accepted)
+
+
+def _describe_unpromised(row: AssessedRow, own: Results) -> Iterator[str]:
+    if explain_unpromised_loss(own):
+        yield "this loss fails nothing; with --max-loss 0s it does, and the verdict names the fix"
 
 
 def _describe_risks(results: Results, row: AssessedRow) -> list[str]:

@@ -11,12 +11,13 @@ from msgspec.structs import replace
 from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost, has_lost_first_writes
 from splitbrain.harness.check.assessment import lacks_only_time
 from splitbrain.harness.check.write_account import may_hide_loss
+from splitbrain.harness.core.fault_costs import LOSS_UNPROMISED
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.fault_costs import COLUMN_GAP, MAX_UNSTATED_PRECISION_S, NOTHING, describe_accepted_loss
 from splitbrain.harness.report.summary import describe_headline
 from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
-from splitbrain.harness.store.assessment import EPISODES, FAILURES, POWER_CUT, AssessedService, Part
+from splitbrain.harness.store.assessment import ALL_FAILURES, EPISODES, POWER_CUT, AssessedService, Part
 from splitbrain.harness.store.results import Results
 
 HEADING = ("failure", "writes down", "lost writes", "recovered", "verdict")
@@ -100,7 +101,7 @@ def list_table_rows(results: Results, service: AssessedService) -> Iterator[Tabl
     played = {row.failure: row for row in results.assessment if row.service == service.name}
     absent = {part.failure: part for part in get_assessed(results).not_played if part.service == service.name}
     reason_above = ""
-    for failure in FAILURES:
+    for failure in ALL_FAILURES:
         if row := played.get(failure):
             cells = [escape_line(cell) for cell in _list_cells(row, results.parts[row.part])]
             yield TableRow(escape_line(row.says), cells, choose_style(row))
@@ -208,12 +209,20 @@ def _format_recovery(row: AssessedRow, own: Results) -> str:
     return NOTHING if row.recovered_s is None else format_seconds(row.recovered_s)
 
 
+def explain_unpromised_loss(own: Results) -> str:
+    """Return why the system's manual allows what a part has lost, or "" if it has no such loss."""
+    reasons = ((checker.get("facts") or {}).get(LOSS_UNPROMISED) for checker in own.checkers.values())
+    return next(filter(None, reasons), "")
+
+
 def format_row_verdict(row: AssessedRow, own: Results) -> str:
     """Return a row's verdict in a word or two."""
     if row.valid is False:
         return "invalid"
     if row.valid is not True:
         return "too short" if lacks_only_time(row) else "unknown"
+    if explain_unpromised_loss(own):
+        return "not promised"
     if any(finding.accepted for finding in row.findings) or describe_accepted_loss(own):
         return "accepted"
     return "cache loss" if row.findings else "valid"

@@ -25,6 +25,7 @@ from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.run.overrides.base_backup import guard_base_backup
 from splitbrain.harness.run.overrides.command import format_command
 from splitbrain.harness.run.overrides.flags import set_by_flags
+from splitbrain.harness.run.overrides.kafka import set_in_kafka
 from splitbrain.harness.run.overrides.nats import set_in_jetstream
 from splitbrain.harness.run.overrides.patroni import set_in_patroni
 from splitbrain.harness.run.overrides.services import Service, Unwritable, name_file, read_document, read_service
@@ -120,7 +121,11 @@ def _list_edits(fix: Fix, events: Events) -> list[_Edit]:
         raise Unwritable("Docker did not tell how the containers were started")
     if any(MASK in launches[node].config_path for node in fix.nodes):
         raise Unwritable("the path of the configuration has a password in it")
-    return [_Edit(launches[node].service, launches[node], fix.change) for node in fix.nodes]
+    nodes = list(fix.nodes)
+    if fix.change.program == "kafka":  # separate controllers hold the elections, by their own defaults
+        outside = events.get("apart", {}).get("nodes", {})
+        nodes += [node for node, launch in launches.items() if launch.program == "kafka" and node not in (*nodes, *outside)]
+    return [_Edit(launches[node].service, launches[node], fix.change) for node in nodes]
 
 
 def _apply(source: CopySource, edits: Sequence[_Edit]) -> list[Service]:
@@ -147,6 +152,8 @@ def _apply(source: CopySource, edits: Sequence[_Edit]) -> list[Service]:
 def _configure(service: Service, program: str, settings: Sequence[str]) -> None:
     if program == "patroni":
         set_in_patroni(service, settings)
+    elif program == "kafka":
+        set_in_kafka(service, settings)
     elif program == "nats":
         set_in_jetstream(service, settings)
     elif program == "pg_basebackup":

@@ -116,6 +116,7 @@ class SystemReport(msgspec.Struct):
     unpromised  the faults that the system need not survive
     topology    that of the nodes that run the target, so without a helper system
     cache       the setting by which its persistence is explicitly switched off
+    controller  the container of `Survey.controller`
     decision    filled in by `look`
 
     `reaches`, `hidden`, `risk`, `fails_over`, `may_be_starting`, `free_connections` and `connections_per_client` are those of the `Survey`.
@@ -162,6 +163,7 @@ class SystemReport(msgspec.Struct):
     topology: Topology | None = None
     decision: Preview | None = None
     cache: str = ""
+    controller: str = ""
 
     @property
     def title(self) -> str:
@@ -425,7 +427,7 @@ def _create_target(cls: type[Target], system: DetectedSystem, options: Mapping[s
 def _count_nodes(report: SystemReport, target: Target, system: DetectedSystem, nodes: Sequence[Node]) -> None:
     """Count the nodes as a run does."""
     helping = {node for helper in system.helpers for node in helper.instances if not system.instances[node].serves}
-    members = [node for node in nodes if node.name not in helping]
+    members = [node for node in nodes if node.name not in helping or system.instances[node.name].is_shared]
     report.topology = describe_topology(target, members)
     report.serving = sum(map(target.serves, members)) or report.serving
 
@@ -438,6 +440,7 @@ def _apply_survey(report: SystemReport, survey: Survey) -> None:
         row.version = survey.versions.get(row.node, row.version)
         row.data_folders = tuple(survey.data_folders.get(row.node, ()))
     report.manager, report.absent_members = survey.manager, list(survey.absent_members)
+    report.controller = next((row.name for row in report.nodes if row.node == survey.controller), "")
     report.workload = survey.workload or report.workload
     report.suggested, report.schedule, report.failover_s = list(survey.faults), survey.schedule, survey.failover_s
     if len(report.nodes) == 1:  # one node has no peers to be partitioned from

@@ -36,7 +36,7 @@ OBSERVERS = {  # by target, which is also the name of the driver's extra
     "mongodb": Observer("mongodb", "MongoStore", "pymongo", "pymongo"),
 }
 SQL_TARGETS = ("postgres", "mariadb")  # the modules of the others have a function `read_role`
-BROKERS = ("nats", "rabbitmq")  # what they hold is seen as messages
+BROKERS = ("kafka", "nats", "rabbitmq")  # what they hold is seen as messages
 OTHER_DATABASES = {  # a program or main class that no target detects -> its product
     "arangod": "ArangoDB",
     "clickhouse-server": "ClickHouse",

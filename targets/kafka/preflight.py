@@ -1,0 +1,222 @@
+"""Inspects a running Kafka cluster without changing it: its members, its topics, and what faults would put at risk."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from splitbrain.harness.core.aliases import format_name_list
+from splitbrain.harness.core.errors import AccessError, UsageError
+from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
+from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
+from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.targets.database import display_name, display_names
+from splitbrain.targets.kafka import topology
+from splitbrain.targets.kafka.admin import Metadata, read_broker_configs, read_metadata, read_topic_configs
+from splitbrain.targets.kafka.brokers import identify_broker, list_brokers
+from splitbrain.targets.kafka.connection import connect
+from splitbrain.targets.kafka.detect import BROKER, CONTROLLER, OBSTACLE, SASL_LISTENER, ZOOKEEPER, get_role, get_setting
+from splitbrain.targets.kafka.errors import REQUEST_ERRORS, BrokerError
+from splitbrain.targets.kafka.fixes import allows_unclean_election
+from splitbrain.targets.kafka.options import CLIENT_PORT
+from splitbrain.targets.kafka.properties import Properties, split_list
+from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, diagnose_no_answer, login_hint
+
+QUERY_TIMEOUT_S = 5.0
+KRAFT_SESSION_MS, ZOOKEEPER_SESSION_MS = 9000, 18000  # Kafka's defaults
+ELECTION_S = 2.0  # after a broker's session has expired
+RUN_TOPIC = re.compile(r"[0-9a-f]{6}-(log\d+|set)")
+LISTENER_HINT = "add a listener on all addresses, with PLAINTEXT, or with SASL_PLAINTEXT and PLAIN or SCRAM: docs/systems/kafka.md"
+
+
+class InternalTopic(NamedTuple):
+    """A topic that Kafka creates for its first `users`, with as many replicas as `setting` says. `option` is that of the workload."""
+
+    name: str
+    setting: str
+    users: str
+    option: str
+
+
+INTERNAL_TOPICS = (
+    InternalTopic("__consumer_offsets", "offsets.topic.replication.factor", "consumer groups", "subscribe"),
+    InternalTopic("__transaction_state", "transaction.state.log.replication.factor", "transactions", "txn"),
+)
+
+
+class Broker(NamedTuple):
+    """What one broker reports."""
+
+    access: Access
+    id: int
+    metadata: Metadata
+    configs: Properties
+
+
+async def inspect_kafka(site: Site, options: Mapping[str, Any], workload_options: Mapping[str, Any]) -> Survey:
+    """Return the survey. Raise AccessError if a broker has no usable listener or login."""
+    brokers = await inspect_brokers(site, options)
+    first, ids = brokers[0], {broker.access.node.name: broker.id for broker in brokers}
+    trouble = _find_trouble(brokers)
+    try:
+        controller = None if trouble else await topology.find_active_controller(first.access, ids)
+    except (TimeoutError, BrokerError):
+        controller, trouble = None, "no active controller answers"
+    topics = _count_replicas(first.metadata)
+    unsafe, way_out = _find_lasting_change(brokers, workload_options)
+    replicas = topology.order_replicas(site, controller)
+    return Survey(
+        roles={controller.name: _describe_active(controller)} if controller else {},
+        failover_s=_estimate_failover(site, first.configs),
+        holds=format_count(len(topics), "topic") if topics else "",
+        endangered_by=await _find_hazards(first, topics),
+        trouble=trouble,
+        faults=DEFAULT_FAULTS,
+        warnings=tuple(list_replication_gaps(brokers)),
+        hidden=("whether your producers use acks=all; if not, a failover can lose their latest records",) if topics else (),
+        unsafe=unsafe,
+        way_out=way_out,
+        safe_on_copy=bool(unsafe),
+        fails_over=len(brokers) > 1,
+        may_be_starting=bool(trouble),
+        manager=ZOOKEEPER if _uses_zookeeper(first.configs) else "",
+        absent_members=tuple(f"broker {number}" for number in first.metadata.brokers if number not in ids.values()),
+        data_folders={node.name: _list_data_folders(node, brokers) for node in site.nodes if get_role(node) != ZOOKEEPER},
+        without_data=tuple(node.name for node in list_brokers(site) if node not in replicas),
+        controller=controller.name if controller and controller != replicas[0] else "",
+    )
+
+
+async def inspect_brokers(site: Site, options: Mapping[str, Any]) -> list[Broker]:
+    """Query all brokers. Raise UsageError if they are not one cluster."""
+    accesses = [Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)) for node in list_brokers(site)]
+    for access in accesses:
+        _check_listener(access.node, options)
+    brokers = await asyncio.gather(*map(_inspect_broker, accesses))
+    clusters = {broker.metadata.cluster_id: broker.access.node for broker in brokers}
+    if len(clusters) > 1:
+        problem = f"{display_names(clusters.values())} belong to different clusters"
+        raise UsageError(problem, NOTHING_TOUCHED, "select the containers of one cluster with --service")
+    return brokers
+
+
+def list_replication_gaps(brokers: Sequence[Broker]) -> Iterator[str]:
+    """Yield a sentence for each kind of topic that has one replica, and so is less safe than a run's topics."""
+    metadata = brokers[0].metadata
+    if len(brokers) == 1 and len(metadata.brokers) <= 1:
+        yield "there is one broker, so every topic has one replica, and replication is not tested"
+        return
+    if any(broker.configs.get("default.replication.factor") == "1" for broker in brokers):
+        tested = min(len(brokers), topology.MAX_REPLICAS)
+        yield f"new topics get one replica by default (default.replication.factor), but the run's topics have {tested}"
+    counts = _count_replicas(metadata)
+    internal = {topic.name for topic in INTERNAL_TOPICS}
+    if single := [name for name, count in counts.items() if count == 1 and name not in internal]:
+        yield f"topics with one replica are down whenever their broker is, and are lost with its disk: {format_name_list(single)}"
+    for topic in INTERNAL_TOPICS:
+        if counts.get(topic.name) == 1:
+            yield f"{topic.name} has one replica, so {topic.users} can stop when one broker fails"
+        elif topic.name not in counts and any(broker.configs.get(topic.setting) == "1" for broker in brokers):
+            yield f"{topic.name} gets one replica ({topic.setting}), so {topic.users} can stop when one broker fails"
+    if len(brokers) > topology.MAX_REPLICAS:
+        yield f"the run's topics are on the first {topology.MAX_REPLICAS} of {len(brokers)} brokers"
+
+
+def _check_listener(node: Node, options: Mapping[str, Any]) -> None:
+    name = display_name(node)
+    if obstacle := get_setting(node, OBSTACLE):
+        raise AccessError(f"{name} has no listener that Splitbrain can use: {obstacle}", NOTHING_TOUCHED, LISTENER_HINT)
+    if (listener := get_setting(node, SASL_LISTENER)) and not options["user"]:
+        problem = f"the listener {listener} of {name} needs a login for {options['mechanism']}, and its container shows none"
+        raise AccessError(problem, NOTHING_TOUCHED, login_hint(options))
+
+
+async def _inspect_broker(access: Access) -> Broker:
+    try:
+        broker_id = await identify_broker(access)
+        async with connect(access) as connection:
+            return Broker(access, broker_id, await read_metadata(connection, None), await read_broker_configs(connection, broker_id))
+    except REQUEST_ERRORS as error:
+        if isinstance(error, BrokerError) and error.name.endswith("AUTHORIZATION_FAILED"):
+            problem = f"{display_name(access.node)} does not let {access.options['user'] or 'ANONYMOUS'} read its settings"
+            raise AccessError(
+                problem, NOTHING_TOUCHED, "grant that user DescribeConfigs on the cluster, or add it to super.users"
+            ) from error
+        raise await diagnose_no_answer(access, access.node.port("client", CLIENT_PORT), error) from error
+
+
+def _find_trouble(brokers: Sequence[Broker]) -> str:
+    for broker in brokers:
+        if absent := [other.access.node for other in brokers if other.id not in broker.metadata.brokers]:
+            return f"{display_name(broker.access.node)} does not count {display_names(absent)} among the live brokers"
+    return topology.explain_lag(brokers[0].metadata) or ""
+
+
+def _count_replicas(metadata: Metadata) -> dict[str, int]:
+    """Return each topic that is no run's -> the fewest replicas of one of its partitions."""
+    topics = {name: topic for name, topic in sorted(metadata.topics.items()) if not RUN_TOPIC.fullmatch(name)}
+    return {name: min((len(partition.replicas) for partition in topic.partitions), default=0) for name, topic in topics.items()}
+
+
+async def _find_hazards(broker: Broker, replicas: Mapping[str, int]) -> dict[str, str]:
+    """Return consequence -> what it could destroy. A killed broker loses nothing itself, since its records are in the page cache."""
+    if not replicas:
+        return {}
+    hazards: dict[str, str] = {Consequence.DROPS_UNSYNCED: "Kafka acknowledges records before they are on disk"}
+    if single := [name for name, count in replicas.items() if count == 1]:
+        harm = f"no other broker has the records of {format_name_list(single)}"
+        hazards |= dict.fromkeys((Consequence.DROPS_UNSYNCED, Consequence.DAMAGES_FILES, Consequence.REPLACES_NODE), harm)
+    if harm := await _explain_failover_harm(broker.access, [name for name, count in replicas.items() if count > 1]):
+        hazards |= dict.fromkeys(FAILOVER_CAUSES, harm)
+    return hazards
+
+
+async def _explain_failover_harm(access: Access, topics: Sequence[str]) -> str:
+    if not topics:
+        return ""
+    try:
+        async with connect(access) as connection:
+            configs = await read_topic_configs(connection, topics)
+    except BrokerError as error:
+        return f"the topics' settings could not be read ({error.name}), so an unclean election may discard their records"
+    unclean = [name for name in topics if allows_unclean_election(access.site, configs[name])]
+    return f"an unclean election may discard records of {format_name_list(unclean)}" if unclean else ""
+
+
+def _find_lasting_change(brokers: Sequence[Broker], workload_options: Mapping[str, Any]) -> tuple[str, str]:
+    """Return what a run would leave behind for good, and the hint; or two empty strings."""
+    on_copy = "test a copy with --compose FILE"
+    if any(broker.configs.get("delete.topic.enable") == "false" for broker in brokers):
+        return "delete.topic.enable is false, so the run could not remove its topics", on_copy
+    for topic in INTERNAL_TOPICS:
+        if workload_options.get(topic.option) and topic.name not in brokers[0].metadata.topics:
+            problem = f"this cluster has never had {topic.users}, so the run would make it create {topic.name} for good"
+            return problem, f"{on_copy}, or omit -w {topic.option}=true"
+    return "", ""
+
+
+def _describe_active(controller: Node) -> str:
+    return "active controller" if get_role(controller) == CONTROLLER else f"{BROKER} and active controller"
+
+
+def _uses_zookeeper(configs: Properties) -> bool:
+    return bool(configs.get("zookeeper.connect")) and not configs.get("process.roles")
+
+
+def _estimate_failover(site: Site, configs: Properties) -> float:
+    if _uses_zookeeper(configs):
+        return int(configs.get("zookeeper.session.timeout.ms") or ZOOKEEPER_SESSION_MS) / 1000 + ELECTION_S
+    sessions_ms = [int(get_setting(node, "broker.session.timeout.ms") or KRAFT_SESSION_MS) for node in topology.list_voters(site)]
+    return max(sessions_ms, default=KRAFT_SESSION_MS) / 1000 + ELECTION_S
+
+
+def _list_data_folders(node: Node, brokers: Sequence[Broker]) -> tuple[str, ...]:
+    from_file = node.instance.settings if node.instance else {}
+    configs = next((broker.configs for broker in brokers if broker.access.node == node), from_file)
+    folders = split_list(configs.get("log.dirs") or configs.get("log.dir") or "/tmp/kafka-logs")
+    folders += split_list(configs.get("metadata.log.dir") or "")
+    return tuple(folder.rstrip("/") for folder in folders if folder.startswith("/"))
