@@ -106,7 +106,7 @@ class LatencyCosts:
         slowest = _find_slowest(measured)
         answers = list(map(_count_answers, measured))
         if slowest is not None and slowest.p99 > limit_s * SECOND:
-            excessive = f"the slowest 1 % of requests took {format_latency(slowest.p99 / SECOND)}, over {limit}"
+            excessive = f"the p99 latency was {format_latency(slowest.p99 / SECOND)}, over {limit}"
             if has_unlimited_fault:
                 hint = "give each of these lines a max_latency, or leave time between them"
                 self._doubt(f"{excessive}, but a fault without a limit took part", cost, hint)

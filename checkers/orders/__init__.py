@@ -35,7 +35,7 @@ MEANS = {
 THINGS = {
     "offers": ("acknowledged offer", "acknowledged offers"),
     "orders": ("acknowledged order", "acknowledged orders"),
-    "texts": ("order", "orders", "the latest acknowledged text"),
+    "texts": ("order", "orders", "the last acknowledged text"),
 }
 
 __getattr__ = lazy_getattr(__name__, "checker")

@@ -77,4 +77,5 @@ def _describe_example(reads: Measurements, history: History, key: int, final_rea
     missing = describe_missing_write(f"the write of {show(write.written)}{name}", history.ops[int(write.ret)], final_reads)
     node = min(final_reads)
     read = ops.get_operation(reads.call[final_reads[node]])
-    return f"{missing}: {node} returned the older value {show(read.a)} (#{read.ret})"
+    returned = "no value" if read.a is None else f"the older value {show(read.a)}"
+    return f"{missing}: {node} returned {returned} (#{read.ret})"

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from splitbrain.harness.core.registry import collect_declarations
-from splitbrain.harness.core.util.formatting import format_percent
+from splitbrain.harness.core.util.formatting import format_count, format_percent
 from splitbrain.harness.core.verdict import AtEnd
 
 ON_NO_NODE, ON_SOME_NODES = "on-no-node", "on-some-nodes"  # kinds of `lost-write`
@@ -22,7 +22,7 @@ THINGS: dict[str, tuple[str, ...]] = {
     "appends": ("acknowledged append", "acknowledged appends"),
     "enqueues": ("acknowledged element", "acknowledged elements"),
     "sends": ("acknowledged record", "acknowledged records"),
-    "keys": ("key", "keys", "the latest acknowledged write"),
+    "keys": ("key", "keys", "the last acknowledged write"),
 }
 COUNTER_AMOUNT, ENQUEUES = "amount", "enqueues"  # values of `AtEnd.of`: a counter's sum; the elements put into a queue
 
@@ -92,15 +92,32 @@ def _format_all(counts: AtEnd) -> str:
     return f"{latest[0]} of {amount}" if latest else amount
 
 
-def _format_subject(counts: AtEnd, number: int, *, more: bool) -> str:
-    """Format a sentence's subject: `12 of 481 acknowledged adds are`, or with `more`, `12 more are`.
+def _is_overwritten(counts: AtEnd) -> bool:
+    return len(_get_nouns(counts.of)) > 2
 
-    For overwritten things: `the latest acknowledged write of 3 of 64 keys is`, or `... of 3 more keys is`.
-    """
-    thing, things, *latest = _get_nouns(counts.of)
+
+def _format_overwritten(counts: AtEnd, number: int, verb: str, *, more: bool) -> str:
+    """Format `3 of 64 keys lost their last acknowledged write`, or with `more`, `3 more keys ...`."""
+    thing, things, latest = _get_nouns(counts.of)
+    if more:
+        subject = format_count(number, f"more {thing}", f"more {things}")
+    else:
+        subject = f"{number:,} of {format_count(counts.acknowledged, thing, things)}"
+    return f"{subject} {verb} {'its' if number == 1 else 'their'} {latest.removeprefix('the ')}"
+
+
+def _format_missing(counts: AtEnd, number: int, place: str, *, more: bool = False, preposition: str = "on") -> str:
+    """Say that things are missing from a place, without calling them lost."""
+    if _is_overwritten(counts):
+        verb = "lacks" if number == 1 else "lack"
+        return f"{_format_overwritten(counts, number, verb, more=more)} {preposition} {place}"
+    return f"{_format_subject(counts, number, more=more)} missing from {place}"
+
+
+def _format_subject(counts: AtEnd, number: int, *, more: bool) -> str:
+    """Format a sentence's subject: `12 of 481 acknowledged adds are`, or with `more`, `12 more are`."""
+    thing, things = _get_nouns(counts.of)
     amount = f"{number:,} more" if more else f"{number:,} of {counts.acknowledged:,} {thing if counts.acknowledged == 1 else things}"
-    if latest:
-        return f"{latest[0]} of {amount}{f' {thing if number == 1 else things}' if more else ''} is"
     if not more and 100 <= counts.acknowledged != number:
         amount += f" ({format_percent(number, counts.acknowledged)})"
     return f"{amount} {'is' if number == 1 else 'are'}"
@@ -114,13 +131,15 @@ def _describe_lost(counts: AtEnd, at_least: bool, replicas_differ: bool) -> str:
         verb = "was" if counts.on_no_node == 1 else "were"
         amount = f"{'at least ' if at_least else ''}{counts.on_no_node:,}"
         return f"{amount} of {counts.acknowledged:,} {THINGS[ENQUEUES][counts.acknowledged > 1]} {verb} never dequeued"
-    subject = _format_subject(counts, counts.on_no_node, more=False)
     if not counts.nodes:
-        return f"{subject} missing from all later reads"
+        return _format_missing(counts, counts.on_no_node, "all later reads", preposition="in")
     if replicas_differ:
-        return f"{subject} missing from every final read"
+        return _format_missing(counts, counts.on_no_node, "every final read", preposition="in")
     if counts.unread:
-        return f"{subject} missing from all nodes that could be read ({', '.join(counts.nodes)})"
+        return _format_missing(counts, counts.on_no_node, f"all nodes that could be read ({', '.join(counts.nodes)})")
+    if _is_overwritten(counts):
+        return _format_overwritten(counts, counts.on_no_node, "lost", more=False)
+    subject = _format_subject(counts, counts.on_no_node, more=False)
     return f"{subject} lost: missing from {f'the final read on {counts.nodes[0]}' if _is_single_node(counts) else 'every node'}"
 
 
@@ -131,8 +150,8 @@ def _describe_partly_missing(counts: AtEnd, limit_s: float | None) -> str:
         shortfalls = ", ".join(f"{node} at least {number + counts.on_no_node:,}" for node, number in counts.not_on.items())
         return f"nodes disagree on the counter: {shortfalls} too low{after}"
     same_items = all(number == counts.on_some_nodes for number in counts.not_on.values())  # each of these nodes lacks all of them
-    location = f"missing from {' and '.join(counts.not_on)}" if same_items else f"missing from some nodes ({by_node})"
-    return f"{_format_subject(counts, counts.on_some_nodes, more=bool(counts.on_no_node))} {location}{after}"
+    place = " and ".join(counts.not_on) if same_items else f"some nodes ({by_node})"
+    return _format_missing(counts, counts.on_some_nodes, place, more=bool(counts.on_no_node)) + after
 
 
 def _describe_late(counts: AtEnd) -> str:

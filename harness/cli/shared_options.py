@@ -57,7 +57,7 @@ WorkloadOptions = Annotated[list[str], value("KEY=VALUE", "Workload option; repe
 Workload = Annotated[str, value("NAME", "What the clients do (default: the target's choice).")]
 Rate = Annotated[float, value("N", "Operations per second, across all clients.", group=LOAD)]
 MaxOutage = Annotated[str, value("TIME", "Report INVALID if writes or reads are down for longer, such as 10s.", group=CHECKING)]
-MaxLatency = Annotated[str, value("TIME", "Report INVALID if the slowest 1 % of requests take longer.", group=CHECKING)]
+MaxLatency = Annotated[str, value("TIME", "Report INVALID if the p99 latency is higher.", group=CHECKING)]
 MaxLoss = Annotated[str, value("TIME", "Accept that a fault loses the writes of this much time, such as 5s.", group=CHECKING)]
 Consistency = Annotated[
     str, value("MODEL", "Consistency model to check (default: the one that the target or workload specifies).", group=CHECKING)

@@ -200,7 +200,7 @@ def _list_cells(results: Results, rows: Sequence[FaultCost], in_full: bool) -> l
         "database down": lambda row: _format_outage(row, row.database, in_full),
         "failed": _format_failures,
         "median": lambda row: _format_median(row) if in_full else NOTHING,
-        "slowest 1 %": lambda row: _format_slowest(row, in_full),
+        "p99 latency": lambda row: _format_slowest(row, in_full),
         "new primary": _format_failover,
         "rejoined": _format_rejoin,
         "lost" if application else "lost writes": lambda row: _format_loss(row, has_room=in_full or not application),

@@ -102,6 +102,7 @@ ANOMALY_MEANINGS: dict[str, str] = {
     "cyclic-versions": "no order of a key's versions explains the reads",
     "garbage-read": "a read returned a value that was never written",
     "fractured-read": "a transaction saw only some of another transaction's writes",
+    "fractured-read-process": "a transaction saw only some of another's writes, or missed an earlier write of its client",
     "non-monotonic-read": "a transaction saw an older state than before",
     "causality-violation": "a transaction saw a write, but not an earlier write that it depends on",
     "nonserializable": "no order of the transactions explains what they read",
@@ -112,7 +113,7 @@ ANOMALY_MEANINGS: dict[str, str] = {
     "replica-divergence": "replicas hold different data",
     # runs
     "not-recovered": "a node or an operation did not recover after all faults were healed",
-    "latency-too-high": "the slowest 1 % of requests took longer than the limit",
+    "latency-too-high": "the p99 latency exceeded the limit",
     "outage-too-long": "writes or reads were down for longer than the limit",
     "majority-outage": "the system stopped serving for longer than it promises, although a majority of its nodes was healthy",
     "unexpected-exit": "a node's process exited although no fault had killed it",
@@ -123,6 +124,7 @@ NOUNS: dict[str, str] = {  # the usual names of types, for counting them; other 
     "lost-update": "lost update",
     "stale-read": "stale read",
     "fractured-read": "fractured read",
+    "fractured-read-process": "violation",  # it includes a client that misses its own write, where nothing is fractured
     "dirty-update": "dirty update",
     "long-fork": "long fork",
     "G1a": "aborted read",
@@ -131,6 +133,7 @@ NOUNS: dict[str, str] = {  # the usual names of types, for counting them; other 
     "unexpected-exit": "unexpected exit",
     **dict.fromkeys(CYCLE_MEANINGS, "dependency cycle"),
 }
+OWN_WRITE_TYPES = ("fractured-read-process", "causality-violation-process")  # what the checkers call a missed own write
 SUFFIXES = ("-realtime", "-process", "-item")  # variants of a cycle type, which share its description
 
 
@@ -145,7 +148,23 @@ def describe_anomaly(anomaly: Anomaly, user_meanings: Mapping[str, str]) -> str:
         return user_meanings[anomaly.type]
     if anomaly.failed and anomaly.type not in ("G1a", "dirty-update"):
         return "a value was seen whose only write is recorded as failed"
+    if misses_own_write(anomaly):
+        return ANOMALY_MEANINGS["read-your-writes"]
     return describe_anomaly_type(anomaly.type, anomaly.kind)
+
+
+def misses_own_write(anomaly: Anomaly) -> bool:
+    """Return whether a cycle rests on one missed write, which the reader's own process had made before."""
+    if anomaly.type not in OWN_WRITE_TYPES:
+        return False
+    misses = [edge for edge in anomaly.witness.get("edges", ()) if edge["kind"] in ("rw", "forced")]
+    if len(misses) != 1:
+        return False
+    (miss,) = misses
+    # An rw edge leads from the reader to the writer. A forced edge begins at the writer, and names the reader.
+    names = (miss["from"], miss.get("reader", miss["to"]))
+    processes = [txn["process"] for txn in anomaly.witness["txns"] if txn["name"] in names]
+    return len(processes) == 2 and processes[0] == processes[1]
 
 
 def describe_anomaly_type(type_: str, kind: str | None = None) -> str:
@@ -156,7 +175,7 @@ def describe_anomaly_type(type_: str, kind: str | None = None) -> str:
 
 def format_anomaly_count(type_: str, count: int) -> str:
     """Count anomalies by their usual name: `1 lost update`, `14 dependency cycles`, `3 violations`."""
-    noun = NOUNS.get(_get_base_type(type_), "violation")
+    noun = NOUNS.get(type_) or NOUNS.get(_get_base_type(type_), "violation")
     return format_count(count, noun, f"{noun[:-1]}ies" if noun.endswith("y") else "")
 
 

@@ -18,7 +18,7 @@ from splitbrain.harness.report.cause import LOCK_ANOMALY_PREFIX, has_several_can
 from splitbrain.harness.report.crashes import CRASH
 from splitbrain.harness.report.fault_costs import describe_accepted_loss, describe_occasion
 from splitbrain.harness.report.headline import MAX_HEADLINE_CHARS
-from splitbrain.harness.report.meanings import describe_anomaly, describe_anomaly_type, format_anomaly_count
+from splitbrain.harness.report.meanings import describe_anomaly, describe_anomaly_type, format_anomaly_count, misses_own_write
 from splitbrain.harness.report.statements import count_statements
 from splitbrain.harness.store.results import Results
 
@@ -364,7 +364,7 @@ def _is_meaning_only_a_sample(results: Results, type_: str) -> bool:
         return True
     if type_ == "nonlinearizable" and _find_commonest_kind(results, type_):
         return len(_list_of_commonest_kind(results, type_)) < count
-    return False
+    return misses_own_write(_choose_representative(results, type_))
 
 
 def _shorten_message(anomaly: Anomaly) -> str:

@@ -140,11 +140,11 @@ def test_each_workload_has_its_own_loss_message():
                 "read", {"key": key, "value": None}, node, {"key": key, "value": 1 if key == "x" or (key, node) == ("y", "n1") else None}
             )
     assert describe_losses(check_final_state(Staleness(), log, 6)) == [
-        "the latest acknowledged write of 1 of 3 keys is lost: missing from every node",
-        "the latest acknowledged write of 1 more key is missing from n2 and n3",
+        "1 of 3 keys lost its last acknowledged write",
+        "1 more key lacks its last acknowledged write on n2 and n3",
     ]  # fmt: skip
     for op in log.ops[6:]:
         op.value = {"key": op.value["key"], "value": 1 if op.type == "ok" else None}
     assert describe_complete_data(check_final_state(Staleness(), log, 6)) == [
-        "every node shows the latest acknowledged write of all 3 keys at the end"
+        "every node shows the last acknowledged write of all 3 keys at the end"
     ]

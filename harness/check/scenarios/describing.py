@@ -9,6 +9,7 @@ from splitbrain.harness.check.scenarios.effects import ANSWERS, LATER_ANSWERS, R
 from splitbrain.harness.check.scenarios.facts import DISTINCT, Facts, Place, format_both, format_fact, is_date_or_reference, measure
 from splitbrain.harness.check.scenarios.shown import Mismatch
 from splitbrain.harness.check.scenarios.signs import list_effects
+from splitbrain.harness.core.util.formatting import format_count, format_times
 
 MAX_ROWS = 8
 MAX_PATH_ELEMENTS = 3
@@ -44,7 +45,29 @@ def describe_rows(trial: Comparison, kind: str, usual: Facts, first: Sequence[Pl
         lacks_rows=top.action != "send" and not top.column and not facts.get(top),
         grounds=tuple(dict.fromkeys(ground.name for ground in grounds.values())),
         rests_on=LATER_ANSWERS if trial.later_mismatches else "",
+        excess=describe_excess([place for place in places if place in named], facts, usual),
     )
+
+
+def describe_excess(places: Sequence[Place], facts: Facts, usual: Facts) -> tuple[str, str] | None:
+    """Return (`added 2 rows to orders`, `add 1`) for a place at which a trial did more than usual. Counts come before columns."""
+    for place in sorted(places, key=lambda place: bool(place.column)):
+        actual, expected = facts.get(place, ()), usual.get(place, ())
+        if measure(place, actual) <= measure(place, expected):
+            continue
+        if not place.column:
+            return _describe_counts(place, len(actual), len(expected))
+        if place.action == "update" and len(actual) == len(expected) == 1 and measure(place, expected):
+            return f"changed {place} by {format_fact(place, actual)}", f"change it by {format_fact(place, expected)}"
+    return None
+
+
+def _describe_counts(place: Place, actual: int, expected: int) -> tuple[str, str]:
+    if place.action == "send":
+        return f"caused {place} {format_times(actual)}", f"cause it {format_times(expected)}" if expected else "do not"
+    if place.action == "add":
+        return f"added {format_count(actual, 'row')} to {place}", f"add {expected or 'none'}"
+    return f"removed {format_count(actual, 'row')} from {place}", f"remove {expected or 'none'}"
 
 
 def _list_described(trial: Comparison, kind: str, usual: Facts, first: Sequence[Place]) -> list[Place]:

@@ -44,7 +44,7 @@ TITLES = {
     effects.OTHER: "{requests} left other data than usual, which may record the fault",
     SERVER_ERROR: "{requests} cause a server error; the data is right",
 }
-RACE_TITLES = {"less": "{requests} lost an update", "more": "{requests} did more than they do one after the other"}
+RACE_TITLES = {"less": "{requests} lost an update", "more": "{requests} changed more than they do when sent in sequence"}
 ANSWER_TITLES = {  # if no row differs
     (effects.ANSWERS, effects.RACE): "{requests} got an answer that no serial order of them gives",
     (effects.LATER_ANSWERS, effects.RACE): "after {requests}, a later request got an answer that no serial order gives",
@@ -179,6 +179,9 @@ def _make_title(finding: Finding) -> str:
     """Return a difference in the effects in the application's words: `two concurrent POST /basket/add/*/ lost an update`."""
     difference = finding.shown_broken.difference
     assert difference is not None
+    if difference.kind == effects.RACE and difference.amount == "more" and difference.excess:
+        concurrently, in_sequence = difference.excess
+        return f"{_name_requests(finding)} {concurrently}; sent in sequence, they {in_sequence}"
     return _select_title(difference).format(requests=_name_requests(finding))
 
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.core.verdict import Anomaly
-from splitbrain.harness.report.meanings import describe_anomaly, describe_anomaly_type
+from splitbrain.harness.report.meanings import describe_anomaly, describe_anomaly_type, misses_own_write
 from splitbrain.harness.report.violations import SEARCH_TYPES
 from splitbrain.harness.store.results import Results
 
@@ -72,7 +72,7 @@ def _describe_group(type_: str, witnesses: Sequence[Anomaly], total: int, result
     """Return the description that all anomalies of a group share, or else that of their type."""
     general = results.meanings.get(type_, describe_anomaly_type(type_))
     # Those without a witness may be of another kind.
-    if total > len(witnesses) and any(each.kind for each in witnesses):
+    if total > len(witnesses) and any(each.kind or misses_own_write(each) for each in witnesses):
         return general
     descriptions = {describe_anomaly(each, results.meanings) for each in witnesses}
     if len(descriptions) != 1:

@@ -135,7 +135,7 @@ def test_stale_read_summary_has_counts_nodes_and_faults():
     results.example = Example("nonlinearizable", (13.6, 14.1), "stale-read", "r1", Happened(wrote=wrote), {"": 5}, 8)
     assert format_summary(results)[:-2] == [
         "INVALID  253 of 3,168 reads (8 %) were stale, the worst by at least 1.8 s (stale-read)",
-        "  final state   every node shows the latest acknowledged write of all 61 keys",
+        "  final state   every node shows the last acknowledged write of all 61 keys",
         "  example       process 1 read null",
         "  likely cause  when the example went wrong (between 13.6 s and 14.1 s): no fault was active",
         "                stale reads: 177 during a partition fault, 76 while no fault was active; 2 of the 253 happened before",

@@ -31,7 +31,7 @@ def test_a_valid_verdict_states_the_longest_outage_and_the_healthy_majority(tmp_
     assert verdict.valid
     text = " ".join(str(verdict).split())
     assert "longest: writes down for 6.0 s (±0.1) when n1 was isolated, with a healthy majority" in text
-    assert "fault writes down failed slowest 1 % rejoined lost writes n1 isolated, 7 s 6.0 s 86 % 10 ms 2 s 0 all nodes killed, 2 s" in text
+    assert "fault writes down failed p99 latency rejoined lost writes n1 isolated, 7 s 6.0 s 86 % 10 ms 2 s 0 all nodes killed, 2 s" in text
 
 
 def test_a_verdict_says_so_if_there_was_no_outage(tmp_path):

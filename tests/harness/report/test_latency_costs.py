@@ -125,7 +125,7 @@ def simulate_application():
 def test_the_application_and_the_database_have_a_column_each(tmp_path):
     results = check(simulate_application(), tmp_path)
     assert [(round(row.writes.down_s), round(row.database.down_s)) for row in results.availability] == [(10, 6), (0, 0)]
-    assert {"api down", "database down", "failed", "slowest 1 %"} <= set(build_cost_table(results).heading)
+    assert {"api down", "database down", "failed", "p99 latency"} <= set(build_cost_table(results).heading)
 
 
 @pytest.mark.parametrize("width", [60, 80, 120])

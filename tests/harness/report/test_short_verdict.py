@@ -88,6 +88,13 @@ def test_missing_register_write_is_not_illustrated_by_an_earlier_stale_read(tmp_
     assert example.startswith("the write of 3 to key") and f"final {lacking} returned the older value 2" in example
 
 
+def test_key_that_is_gone_is_not_said_to_have_an_older_value(tmp_path, capsys):
+    script = RunBuilder("register").op(5, 0, "write", keyed(1))
+    for process in range(3):
+        script.op(46 + process, process, "read", keyed(None), keyed(None))
+    assert "returned no value" in get_verdict_line(run_cli(capsys, "check", script.write(tmp_path / "run"))[1], "example")
+
+
 def test_lost_append_is_the_example_and_not_one_that_a_node_still_has(tmp_path, capsys):
     script = RunBuilder("list-append")
     for element in (1, 2, 3):

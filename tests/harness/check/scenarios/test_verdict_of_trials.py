@@ -4,7 +4,9 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from splitbrain.harness.check.scenarios.describing import describe_excess
 from splitbrain.harness.check.scenarios.effects import Difference
+from splitbrain.harness.check.scenarios.facts import Place
 from splitbrain.harness.check.scenarios.patterns import Pattern
 from splitbrain.harness.check.scenarios.verdict import check_trials, describe_cause, describe_finding, describe_injection
 from splitbrain.harness.core.sweep import Coverage
@@ -190,7 +192,7 @@ def test_a_recorded_finding_is_replayed_by_its_name():
     [
         (Difference("race", ("t",), []), "POST /pay end as no serial order of them does"),
         (Difference("race", ("t",), [], "less"), "POST /pay lost an update"),
-        (Difference("race", ("t",), [], "more"), "POST /pay did more than they do one after the other"),
+        (Difference("race", ("t",), [], "more"), "POST /pay changed more than they do when sent in sequence"),
         (Difference("double-effect", ("t",), [], "more"), "POST /pay had an effect twice"),
         (Difference("missing-effect", ("t",), [], "less"), "POST /pay succeeded, but one of its effects never happened"),
         (Difference("missing-effect", ("see",), []), "POST /pay succeeded, but the `see` steps return something else than without a fault"),
@@ -216,6 +218,22 @@ def test_a_recorded_finding_is_replayed_by_its_name():
 )
 def test_each_kind_of_difference_has_its_title(difference, title):
     assert describe_finding(make_finding(difference)) == f"{title} (the values) {LOST}"
+
+
+@pytest.mark.parametrize(
+    ("place", "actual", "usual", "said"),
+    [
+        (Place("db", "orders", "add"), [1, 1], [1], "added 2 rows to orders; sent in sequence, they add 1"),
+        (Place("db", "cart:{a}", "remove"), [1], [], "removed 1 row from cart:{a}; sent in sequence, they remove none"),
+        (Place("db", "items", "update", "stock"), [-2], [-1], "changed items.stock by -2; sent in sequence, they change it by -1"),
+        (Place("db", "items", "update", "stock"), [-2, -1], [-1, -1], "changed more than"),
+        (Place("bank", "POST /charges", "send"), [1, 1], [1], "twice; sent in sequence, they cause it once"),
+    ],
+)
+def test_race_that_did_too_much_has_both_amounts_in_its_title(place, actual, usual, said):
+    facts, reference = ({place: [("", value) for value in values]} for values in (actual, usual))
+    difference = Difference("race", (place.table,), [], "more", excess=describe_excess([place], facts, reference))
+    assert said in describe_finding(make_finding(difference))
 
 
 @pytest.mark.parametrize(
