@@ -18,6 +18,7 @@ from tools.reference_api import format_python_api
 from tools.reference_commands import format_commands
 from tools.reference_markdown import escape, format_docstring, format_table
 from tools.reference_options import OptionTables
+from tools.reference_patterns import format_patterns
 
 FOLDER = Path(__file__).parents[1] / "docs" / "reference"
 COMMAND = ".venv/bin/python -m tools.reference"
@@ -123,7 +124,7 @@ def format_checkers() -> Iterator[str]:
     yield (
         "`splitbrain check FILE --as MODEL` runs the checkers of that model. Set their options with `-o KEY=VALUE`; they are shown "
         "with their defaults. "
-        "[Concepts](../concepts/checkers.md) explains the histories that they accept."
+        "[History formats](history-formats.md) describes the histories that they accept."
     )
     models: dict[tuple[str, str], list[str]] = {}
     for name, model in sorted(known_models().items()):
@@ -139,6 +140,7 @@ PAGES: dict[str, Callable[[], Iterator[str]]] = {
     "checkers.md": format_checkers,
     "commands.md": format_commands,
     "faults.md": format_faults,
+    "patterns.md": format_patterns,
     "python-api.md": format_python_api,
     "targets.md": format_targets,
     "workloads.md": format_workloads,

@@ -128,7 +128,7 @@ class MemoizedModel:
     def _make_model_error(self, act_id: int, problem: str) -> UsageError:
         op_clause = f" on {self.examples[act_id].text()}" if act_id >= 0 else ""
         model = self.model.source or self.model.name
-        return UsageError(f"the model {model}{op_clause}: {problem}", way_out="correct the model; docs/concepts/checkers.md has an example")
+        return UsageError(f"the model {model}{op_clause}: {problem}", way_out="correct the model; docs/extending/index.md has an example")
 
 
 def thaw_act(act: Act) -> Act:

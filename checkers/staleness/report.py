@@ -1,7 +1,7 @@
 """Formats the results of the `staleness` checker as text and as a histogram.
 
 "99 of 100 reads are at most 2 versions behind" is what a team needs for a decision. The quantiles themselves are in results.json. This
-module uses only the checker's facts (docs/concepts/checkers.md), and shows only what is certain: the least values.
+module uses only the checker's facts, and shows only what is certain: the least values.
 """
 
 from __future__ import annotations

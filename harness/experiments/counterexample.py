@@ -56,7 +56,7 @@ def read_replay(spec: Spec) -> Replay:
     try:
         return msgspec.convert(load_toml(path), Replay)
     except (tomllib.TOMLDecodeError, msgspec.ValidationError) as error:
-        raise UsageError(f"{path}: {error}", way_out="docs/guides/specs.md describes this table") from error
+        raise UsageError(f"{path}: {error}", way_out="specs/README.md describes this table") from error
 
 
 def build_replay_plan(replay: Replay, constants: Mapping[str, str], steps: Sequence[Table], store: str) -> Plan:

@@ -99,12 +99,12 @@ def read_specs(wanted: str = "", home: str = "") -> list[Spec]:
         tables = load_toml(path)["spec"]
         specs = [msgspec.convert({**table, "home": str(path.parent)}, Spec) for table in tables]
     except (OSError, KeyError, tomllib.TOMLDecodeError, msgspec.ValidationError) as error:
-        raise UsageError(f"{path}: {error}", way_out="docs/guides/specs.md describes this file") from error
+        raise UsageError(f"{path}: {error}", way_out="specs/README.md describes this file") from error
     chosen = [spec for spec in specs if not wanted or spec.name.lower() == wanted.lower()]
     if not chosen:
         raise UsageError(f"unknown spec {wanted!r}", way_out=f"available: {', '.join(spec.name for spec in specs)}")
     if empty := [spec.name for spec in chosen if not spec.positions]:
-        raise UsageError(f"{path}: {empty[0]} has no positions, so nothing would be checked", way_out="docs/guides/specs.md describes them")
+        raise UsageError(f"{path}: {empty[0]} has no positions, so nothing would be checked", way_out="specs/README.md describes them")
     return chosen
 
 

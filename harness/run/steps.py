@@ -96,7 +96,7 @@ def read_steps(tables: Sequence[Mapping[str, Any]], nodes: Sequence[str]) -> lis
         try:
             step = msgspec.convert(dict(table), Step)
         except msgspec.ValidationError as error:
-            raise UsageError(f"step {number}: {error}", way_out="docs/guides/specs.md has a table of the steps and their fields") from error
+            raise UsageError(f"step {number}: {error}", way_out="specs/README.md has a table of the steps and their fields") from error
         named_nodes = [getattr(step, "node", None), getattr(step, "to", None) or None, *(getattr(step, "nodes", None) or [])]
         if unknown := [name for name in named_nodes if name is not None and name not in nodes]:
             raise UsageError(f"step {number} names {unknown[0]}, and the nodes are {', '.join(nodes)}", way_out="give more --nodes")

@@ -5,7 +5,7 @@ Runs       n1 to n3: redis-server, role `db`, each standalone; all other nodes: 
 Ready      a database answers; an instance of the application reaches as many databases as a request needs
 Primary    none: every instance can sell every offer
 Options    the switches are in patterns.py; by default every pattern but the digests and the skew monitor is on
-Promises   no unit sold twice, no acknowledged order or change lost, no order after an offer's end (docs/guides/order-service.md)
+Promises   no unit sold twice, no acknowledged order or change lost, no order after an offer's end (targets/order_service/README.md)
 Log        the database's own log; for an instance refused requests and clock alarms
 """
 
@@ -51,7 +51,7 @@ class OrderService(Target):
         Promise(
             OBJECTS,
             "linearizable",
-            "docs/guides/order-service.md",
+            "targets/order_service/README.md",
             "With the default patterns no unit is sold twice, no order is accepted after an offer closes, and a read shows everything "
             "that was acknowledged before it. Reads are not compared with each other.",
         ),

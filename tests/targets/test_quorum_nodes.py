@@ -93,7 +93,7 @@ async def test_repair_round_can_be_requested(tmp_path):
 
 
 def test_every_client_operation_is_documented(tmp_path):
-    page = (Path(__file__).parents[2] / "docs" / "reference/pattern-stores.md").read_text()
+    page = (Path(__file__).parents[2] / "targets/quorum_store/README.md").read_text()
     protocol = page.partition("## The protocol of quorum_store")[2].partition("\n## ")[0]
     described = {op for line in protocol.splitlines() if line.startswith("| `") for op in re.findall(r"`(\w+) {", line.split(" | ")[0])}
     every = (

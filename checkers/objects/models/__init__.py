@@ -46,7 +46,7 @@ def make_model(name: str, settings: Mapping[str, Any]) -> Model:
         model_class = find("models", name, accept=lambda value: hasattr(value, "step") and not inspect.isabstract(value))
         if not isinstance(model_class, type) or not callable(getattr(model_class, "step", None)):
             raise UsageError(
-                f"{name} is not a model: it has no step(state, act)", way_out="see the example model in docs/concepts/checkers.md"
+                f"{name} is not a model: it has no step(state, act)", way_out="see the example model in docs/extending/index.md"
             )
     parameters = [] if model_class.__init__ is object.__init__ else list(inspect.signature(model_class.__init__).parameters)[1:]
     unknown = sorted(set(settings) - set(parameters))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from splitbrain.harness.check.scenarios.comparing import Comparison
-from splitbrain.harness.check.scenarios.effects import ANSWERS, LATER_ANSWERS, REDELIVERY, REFUSED, Difference
+from splitbrain.harness.check.scenarios.effects import ANSWERS, LATER_ANSWERS, RACE, REDELIVERY, REFUSED, Difference
 from splitbrain.harness.check.scenarios.facts import DISTINCT, Facts, Place, format_both, format_fact, is_date_or_reference, measure
 from splitbrain.harness.check.scenarios.shown import Mismatch
 from splitbrain.harness.check.scenarios.signs import list_effects
@@ -35,6 +35,7 @@ def describe_rows(trial: Comparison, kind: str, usual: Facts, first: Sequence[Pl
     rows = [(str(place), *format_both(place, usual.get(place, ()), facts.get(place, ()))) for place in places]
     grounds = {place: trial.weigh(place, usual) for place in places}
     top = places[0]
+    decisive = [place for place in places if place in named and place in first] or [top]
     return Difference(
         kind,
         tables,
@@ -45,7 +46,7 @@ def describe_rows(trial: Comparison, kind: str, usual: Facts, first: Sequence[Pl
         lacks_rows=top.action != "send" and not top.column and not facts.get(top),
         grounds=tuple(dict.fromkeys(ground.name for ground in grounds.values())),
         rests_on=LATER_ANSWERS if trial.later_mismatches else "",
-        excess=describe_excess([place for place in places if place in named], facts, usual),
+        excess=describe_excess(decisive, facts, usual) if kind == RACE else None,
     )
 
 

@@ -45,7 +45,7 @@ class Difference(NamedTuple):
     grounds     why its places count, or do not (weights.py)
     guessed     the places at which only a name makes it a warning
     rests_on    ANSWERS or LATER_ANSWERS if the rows alone would not have shown it
-    excess      (what the requests did, what they do in sequence) where they did more, if one number says it
+    excess      (what racing requests did, what they do in sequence) where they did more, if one number says it
     """
 
     kind: str

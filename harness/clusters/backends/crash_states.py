@@ -1,6 +1,6 @@
 """Describes the state in which a power loss left a node's files, and names a file system that allows it.
 
-Readers must be able to judge whether a finding can happen on their machines. docs/concepts/crash-states.md has the sources.
+Readers must be able to judge whether a finding can happen on their machines. nemeses/agent/disks/README.md has the sources.
 """
 
 from __future__ import annotations
