@@ -84,16 +84,16 @@ class QuorumStore(Target):
         Promise(
             OBJECTS,
             "linearizable",
-            "docs/patterns/atomic-registers.md, docs/patterns/compare-and-set.md",
+            "docs/reference/patterns.md",
             "Registers are linearizable under every fault. A quorum read of a set is not a snapshot: use -w snapshots=false.",
             {"mode": ("abd", "paxos")},
         ),
         Promise(
             OBJECTS,
             "linearizable",
-            "docs/patterns/index.md",
+            "docs/reference/patterns.md",
             "Last-write-wins guarantees only what R, W and the enabled patterns give. A run reports each departure from the strongest "
-            "model, to show what a pattern is for; each pattern's page names its own model.",
+            "model, to show what a pattern is for; each pattern's file names its own model.",
         ),
     )
     levels: ClassVar[Mapping[str, Mapping[str, Any]]] = {  # names: write-read; on three nodes TWO is QUORUM, and THREE is ALL

@@ -45,9 +45,12 @@ def parse_command(line):
     return Step("", command, VERDICT_CODES[expected[1].upper()], expected[1].upper())
 
 
-def iter_steps(page):
-    """Yield the steps of a page, given by its path or relative to docs/."""
-    for before, language, text in BLOCK.findall((DOCS / page).read_text()):
+def iter_steps(page, section=""):
+    """Yield the steps of a page, given by its path or relative to docs/, or only those below one of its `##` headings."""
+    content = (DOCS / page).read_text()
+    if section:
+        content = content.partition(f"\n## {section}\n")[2].partition("\n## ")[0]
+    for before, language, text in BLOCK.findall(content):
         if language and (file := FILE.search(before)):
             yield Step(file[1], text)
         elif not language:

@@ -50,15 +50,12 @@ REASONS_NOT_TO_RUN = {
     r"(?<![\w$-])(RUN|TARGET|WORKLOAD|PROJECT|HOSTS?|URL|PRIMARY_URL|FILE|OWNER)\b": "it has a placeholder for the reader to fill in",
     r"@db\.example/": "it needs the reader's server; connection-urls.md runs one on loopback",
     r"--context kind-dev|^kind |^minikube ": "kind and minikube need a registry; test_kubernetes_attach.py uses the lab instead",
-    r"\./dev lab |--context lab ": "the lab needs root and cgroup v1; test_kubernetes_attach.py attaches to it",
     r"^\./dev vm test$": "it builds and emulates a machine, which takes longer than a page may",
     r"^docker (build|run) |^export SPLITBRAIN_AGENT_IMAGE=": "the image's base comes from a registry",
     r"^sudo (sysctl|apt-get) ": "it changes the whole machine, and is meant for Ubuntu",
     r"podman\.sock": "it needs Podman and a systemd user session",
-    r"^eval .*aws configure": "it needs an AWS account",
     r" -- pytest tests/e2e$": "it needs the reader's tests; test_recorded_shop_docker.py records those of an example",
     r" --record$": "it waits for clicks in a browser",
-    r"^splitbrain look mydb\.py ": "it needs the reader's target",
     r"^splitbrain check store/g-counter/": "it needs a run that Maelstrom stored",
     r"^splitbrain (search etcd .*--crash-points|track redis)$": "it takes longer than a page may; docs/evidence has its results",
     r"^splitbrain prepare --kernels$": "it takes minutes, and writes to the installed package",
@@ -77,13 +74,18 @@ def name_page(page):
     return str(page.relative_to(TOP))
 
 
-def list_commands(page):
-    return [step.text for step in iter_steps(page) if not step.name]
+def list_commands(page, section=""):
+    return [step.text for step in iter_steps(page, section) if not step.name]
 
 
-def choose_marks(page):
+def list_sections(page):
+    """Return the parts of a page that run separately: each built-in system, or else "" for the whole page."""
+    return re.findall(r"^## (.+)$", page.read_text(), re.MULTILINE) if page == DOCS / "systems/index.md" else [""]
+
+
+def choose_marks(page, section):
     """Return the markers that a page's commands call for."""
-    text = "\n".join(list_commands(page))
+    text = "\n".join(list_commands(page, section))
     marks = [pytest.mark.slow, pytest.mark.timeout(PAGE_TIMEOUT_S + 120)]
     marks += [needs_programs(program) for program, pattern in PROGRAM_PATTERNS.items() if re.search(pattern, text)]
     if STARTS_NODES.search(text):
@@ -96,7 +98,12 @@ def choose_marks(page):
 
 
 # .ci/readme.py runs the README's commands, in every run of CI.
-RUN_PAGES = [pytest.param(page, marks=choose_marks(page), id=name_page(page)) for page in PAGES if page != README and list_commands(page)]
+RUN_PAGES = [
+    pytest.param(page, section, marks=choose_marks(page, section), id=f"{name_page(page)}#{section.lower()}".rstrip("#"))
+    for page in PAGES
+    for section in list_sections(page)
+    if page != README and list_commands(page, section)
+]
 
 
 def prepare_folder(page, tmp_path):
@@ -126,11 +133,11 @@ def run_script(script, folder, env):
     return (folder.parent / "stdout").read_text()
 
 
-@pytest.mark.parametrize("page", RUN_PAGES)
-def test_commands_work_as_the_page_says(page, tmp_path, request):
+@pytest.mark.parametrize(("page", "section"), RUN_PAGES)
+def test_commands_work_as_the_page_says(page, section, tmp_path, request):
     if request.node.get_closest_marker("docker") and (reason := docker_unavailable_reason()):
         pytest.skip(reason)
-    steps = isolate_steps([step for step in iter_steps(page) if step.text not in RUN_ELSEWHERE])
+    steps = isolate_steps([step for step in iter_steps(page, section) if step.text not in RUN_ELSEWHERE])
     script, compose = build_script(steps), choose_program()  # docker-compose where the plugin is missing
     folder, env = prepare_folder(page, tmp_path)
     with contextlib.ExitStack() as cleanup:

@@ -54,11 +54,12 @@ def test_pattern_names_are_unique():
         assert len(set(patterns)) == len(patterns)
 
 
-def test_every_pattern_has_its_page_and_every_page_its_pattern():
-    pages = Path(__file__).parents[3] / "docs" / "patterns"
-    links = re.findall(r"^\| \[(.+?)\]\((.+?)\) ", (pages / "index.md").read_text(), re.MULTILINE)
+def test_the_reference_links_every_pattern_to_its_file():
+    page = Path(__file__).parents[3] / "docs/reference/patterns.md"
+    links = re.findall(r"^\| \[(.+?)\]\((.+?)\) ", page.read_text(), re.MULTILINE)
     assert sorted(name for name, _ in links) == sorted(row.pattern for _, row in ROWS)
-    assert {page for _, page in links} == {path.name for path in pages.glob("*.md")} - {"index.md"}
+    for name, path in links:
+        assert f'pattern = "{name}"' in (page.parent / path).read_text()
 
 
 def is_expected_outcome(side, valid, *names):
