@@ -61,6 +61,7 @@ _FATAL = _compile_any(
     r"# (?:Bad file format reading|Unexpected end of file reading|Internal error in RDB|Wrong RDB checksum|Wrong signature)",  # Redis
     r"# .*(?:Exiting(?:\.\.\.| now\.|\.)|[Aa]borting\.?)$",
     r'"level":60,|^APPLICATION FAILED TO START$',  # pino, Spring Boot
+    r"\bEncountered fatal fault: |\b(?:Shutdown|Halting) broker because ",  # Kafka
     r"Error starting agent: |\bBOOT FAILED$|^ERROR Unable to ",  # Consul, RabbitMQ, MinIO
     r"[Ee]xception in initAndListen|: error while loading shared libraries: ",  # MongoDB, the dynamic linker
 )

@@ -382,6 +382,8 @@ def _check_cluster(setup: Setup) -> None:
     if target.recipe() is None and not plan.attach:
         way_out = "attach to a running cluster: --compose PROJECT, --context NAME --namespace NAME, --label k=v or --containers a,b,c"
         raise UsageError(f"target {target.name} does not define how to start its nodes", way_out=way_out)
+    if plan.via and setup.load_target.routes_to_leaders:
+        raise UsageError(f"the clients of {target.name} connect to each leader themselves, not through a proxy", way_out="omit --via")
     if bool(plan.urls) != (plan.cluster == URL_CLUSTER):
         raise UsageError(f"--cluster {plan.cluster} does not fit: a URL selects its own cluster", way_out="omit --cluster")
     if plan.attach and not plan.urls and plan.cluster != plan.attached_cluster:

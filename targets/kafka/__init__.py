@@ -59,6 +59,7 @@ class Kafka(Database):
     failover_s: ClassVar[float] = 11.0  # a broker's session lasts 9 s
     promises: ClassVar[Sequence[Promise]] = PROMISES
 
+    routes_to_leaders = True
     fully_replicated = False
     detect_instance = staticmethod(detect.detect_kafka)
 

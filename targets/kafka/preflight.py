@@ -30,6 +30,10 @@ QUERY_TIMEOUT_S = 5.0
 KRAFT_SESSION_MS, ZOOKEEPER_SESSION_MS = 9000, 18000  # Kafka's defaults
 ELECTION_S = 2.0  # after a broker's session has expired
 RUN_TOPIC = re.compile(r"[0-9a-f]{6}-(log\d+|set)")
+OPEN_QUESTIONS = (
+    "whether your producers use acks=all; if not, a failover can lose their latest records",
+    "whether a consumer or MirrorMaker subscribes to a pattern that matches the run's topics",
+)
 LISTENER_HINT = "add a listener on all addresses, with PLAINTEXT, or with SASL_PLAINTEXT and PLAIN or SCRAM: docs/systems/kafka.md"
 
 
@@ -77,7 +81,7 @@ async def inspect_kafka(site: Site, options: Mapping[str, Any], workload_options
         trouble=trouble,
         faults=DEFAULT_FAULTS,
         warnings=tuple(list_replication_gaps(brokers)),
-        hidden=("whether your producers use acks=all; if not, a failover can lose their latest records",) if topics else (),
+        hidden=OPEN_QUESTIONS if topics else (),
         unsafe=unsafe,
         way_out=way_out,
         safe_on_copy=bool(unsafe),

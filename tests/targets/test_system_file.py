@@ -176,3 +176,21 @@ def test_the_starting_file_names_neither_a_runtime_nor_its_port(tmp_path, ports)
     assert "couch.toml" in lines[0]
     (tmp_path / "couch.toml").write_text("\n".join(line for line in lines if line.startswith("  ")))
     assert set(read_system_file(tmp_path / "couch.toml").ports.values()) == set(ports)
+
+
+@pytest.mark.parametrize(
+    ("argv", "ports", "advice"),
+    [
+        (("java", "org.apache.cassandra.service.CassandraDaemon"), (7000, 9042), "9042"),
+        (("/cockroach/cockroach", "start"), (8080, 26257), "26257"),
+        (("memcached",), (11211,), "11211"),
+        (("/opt/redpanda/bin/redpanda",), (8081, 9092), "advertise"),
+    ],
+)
+def test_a_known_server_without_http_gets_no_http_template(tmp_path, argv, ports, advice):
+    lines = format_starting_file([Container(name="db", processes=(argv,), ports=ports)], [])
+    assert not any("http =" in line for line in lines)
+    assert any(advice in line for line in lines)
+    if draft := [line for line in lines if line.startswith("  ")]:
+        (tmp_path / "db.toml").write_text("\n".join(draft))
+        assert read_system_file(tmp_path / "db.toml").port == ports[-1]

@@ -8,6 +8,7 @@ import re
 import shlex
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from splitbrain.harness.clusters.entry_points import find_entry_program
 from splitbrain.harness.core.protocols.containers import Container
@@ -16,6 +17,10 @@ LAUNCHERS = frozenset({"sh", "bash", "dash", "ash", "tini", "docker-init", "dumb
 # These run somebody else's program, so their names say nothing about the system.
 RUNTIME = re.compile(r"beam(\.smp)?|epmd|erl_child_setup|java|node|dotnet|(python|ruby|php)[\d.]*")
 PEER_PORTS = frozenset({22, 4369, 25672})  # SSH, Erlang's port mapper, and RabbitMQ's port for Erlang nodes
+COMMAND_STEPS = (
+    "write = { run = 'CLIENT put {key} {value}', ok = 0 }",
+    "read = { run = 'CLIENT get {key}', ok = 0, missing = { exit = 1, text = 'not found' } }",
+)
 HTTP_STEPS = (
     """write = { http = 'PUT /PATH/{key} {"value": {value}}', ok = 200 }""",
     """read = { http = 'GET /PATH/{key}', ok = 200, value = "value", missing = 404 }""",
@@ -24,9 +29,44 @@ HTTP_STEPS = (
     "# cleanup = 'DELETE /PATH/{key}'",
     '# headers.Authorization = "Bearer {env.TOKEN}"',
     "# Or commands, which run in each node's container:",
-    "# write = { run = 'CLIENT put {key} {value}', ok = 0 }",
-    "# read = { run = 'CLIENT get {key}', ok = 0, missing = { exit = 1, text = 'not found' } }",
+    *(f"# {step}" for step in COMMAND_STEPS),
 )
+
+
+class KnownServer(NamedTuple):
+    """A server without a target, whose clients do not speak HTTP. A broker has a `workload`, since it has no keys to write and read."""
+
+    name: str
+    port: int
+    workload: str = ""
+
+
+SERVERS_WITHOUT_HTTP = {  # by program or main class
+    "asd": KnownServer("Aerospike", 3000),
+    "cockroach": KnownServer("CockroachDB", 26257),
+    "dragonfly": KnownServer("Dragonfly", 6379),
+    "fdbserver": KnownServer("FoundationDB", 4500),
+    "keydb-server": KnownServer("KeyDB", 6379),
+    "memcached": KnownServer("Memcached", 11211),
+    "org.apache.cassandra.service.CassandraDaemon": KnownServer("Cassandra", 9042),
+    "rethinkdb": KnownServer("RethinkDB", 28015),
+    "scylla": KnownServer("ScyllaDB", 9042),
+    "sqlservr": KnownServer("SQL Server", 1433),
+    "tidb-server": KnownServer("TiDB", 4000),
+    "tikv-server": KnownServer("TiKV", 20160),
+    "tnslsnr": KnownServer("Oracle Database", 1521),
+    "yb-tserver": KnownServer("YugabyteDB", 5433),
+    "activemq.jar": KnownServer("ActiveMQ", 61616, "ack-queue"),
+    "beanstalkd": KnownServer("Beanstalkd", 11300, "ack-queue"),
+    "mosquitto": KnownServer("Mosquitto", 1883, "ack-queue"),
+    "nsqd": KnownServer("NSQ", 4150, "ack-queue"),
+    "org.apache.activemq.artemis.boot.Artemis": KnownServer("ActiveMQ Artemis", 61616, "ack-queue"),
+    "org.apache.pulsar.PulsarBrokerStarter": KnownServer("Pulsar", 6650, "ack-queue"),
+    "org.apache.pulsar.PulsarStandaloneStarter": KnownServer("Pulsar", 6650, "ack-queue"),
+    "redpanda": KnownServer("Redpanda", 9092, "log"),
+}
+PROGRAM_GUIDE = "docs/guides/any-language.md"
+ADDRESS_ADVICE = "It must connect only to the addresses that it is given: in a copy, one that a server advertises may be the original's."
 
 
 def format_starting_file(containers: Iterable[Container], project_options: Sequence[str]) -> list[str]:
@@ -41,9 +81,19 @@ def format_starting_file(containers: Iterable[Container], project_options: Seque
     if not by_program:
         return []
     program, members = max(by_program.items(), key=lambda each: len(each[1]))
+    known = _find_server_without_http(members)
+    if known is not None and known.workload:
+        return _advise_on_broker(known)
     name = _name_system(program, members[0])
     services = sorted({each.service or each.name for each in members})
-    lines = [f"services = {json.dumps(services)}", _format_port(members), *HTTP_STEPS]
+    if known is None:
+        steps = [_format_port(members), *HTTP_STEPS]
+        alternatives = [f"To send HTTP requests through {proxy}, add --via {proxy}:PORT" for proxy in sorted(proxies)]
+    else:
+        port = f"port = {known.port}" if all(known.port in member.ports for member in members) else _format_port(members)
+        steps = [port, f"# The clients of {known.name} do not speak HTTP. These commands run in each node's container:", *COMMAND_STEPS]
+        alternatives = [f"If its image has no client, write a client program ({PROGRAM_GUIDE}).", ADDRESS_ADVICE]
+    lines = [f"services = {json.dumps(services)}", *steps]
     fault = "partition" if len(members) > 1 else "pause"  # one node has no peers to be partitioned from
     command = shlex.join(["splitbrain", "run", f"{name}.toml", *project_options, "--nemesis", fault])
     return [
@@ -52,7 +102,25 @@ def format_starting_file(containers: Iterable[Container], project_options: Seque
         *(f"  {line}" for line in lines),
         "",
         f"Then run: {command}",
-        *(f"To send HTTP requests through {proxy}, add --via {proxy}:PORT" for proxy in sorted(proxies)),
+        *alternatives,
+    ]
+
+
+def _find_server_without_http(members: Sequence[Container]) -> KnownServer | None:
+    """Only Java's arguments count, since another program's may just name a host."""
+    for argv in (argv for member in members for argv in member.processes if argv):
+        program, *arguments = map(os.path.basename, argv)
+        for name in [word for word in arguments if "." in word] if program == "java" else [program]:
+            if name in SERVERS_WITHOUT_HTTP:
+                return SERVERS_WITHOUT_HTTP[name]
+    return None
+
+
+def _advise_on_broker(broker: KnownServer) -> list[str]:
+    return [
+        f"To test {broker.name}, write a client program for the workload {broker.workload} and port {broker.port} ({PROGRAM_GUIDE}).",
+        ADDRESS_ADVICE,
+        "Let it create its topics or queues with replicas, and remove them: those that a broker creates by itself may have only one.",
     ]
 
 

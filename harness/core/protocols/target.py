@@ -222,6 +222,7 @@ class Target:
     identical_replicas  True if it promises that its replicas end up identical, so that a lasting difference is an anomaly
     passive_reads  True if a read repairs and changes nothing, so that the samples after a fault may read any key, or a whole set
     is_current_when_ready  True if `ready` succeeds only on a node that has caught up, so that waits can end early without `in_sync`
+    routes_to_leaders  True if its clients must reach each node themselves, so that --via cannot work
     min_nodes   the smallest allowed number of nodes
     spread      a description of the nodes' roles, if they have any
     versions    the values of the option `version` for upgrades, oldest first; () if there is only one
@@ -254,6 +255,7 @@ class Target:
     identical_replicas: bool = False
     passive_reads: bool = False
     is_current_when_ready: ClassVar[bool] = False
+    routes_to_leaders: ClassVar[bool] = False
     min_nodes: ClassVar[int] = 1
     spread: ClassVar[str] = ""
     versions: ClassVar[Sequence[str]] = ()
@@ -398,7 +400,10 @@ class Target:
         return self.client_class()(access)  # type: ignore[no-any-return]
 
     async def ready(self, access: Access) -> str | None:
-        """Return None if this node serves requests, else what is wrong, as text. This is polled until `ready_timeout`."""
+        """Return None if this node serves requests, else what is wrong, as text. This is polled until `ready_timeout`.
+
+        It is also called for nodes that serve no clients, such as controllers.
+        """
         raise LookupError(f"{self.name} has no `ready` method")
 
     async def in_sync(self, access: Access) -> str | None:

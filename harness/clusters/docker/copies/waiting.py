@@ -46,6 +46,8 @@ ENTRY_SCRIPT = re.compile(r"\S*sh \S*entrypoint\.sh (\S*/)?(postgres|mysqld|mari
 SCRIPT_WITH_OPTIONS = re.compile(r"\S*sh \S*entrypoint\.sh -.*")
 DATABASE_PORTS = frozenset({"5432/tcp", "3306/tcp", "27017/tcp"})
 BITNAMI_SET_UP = re.compile(r"\S*sh /opt/bitnami/scripts/[\w-]+/setup\.sh")  # its temporary server may listen on the network
+JMX_OPTION, JMX_PORT = "-Dcom.sun.management.jmxremote", re.compile(r"jmxremote(?:\.rmi)?\.port=(\d+)")
+FIRST_RANDOM_PORT = 32768  # Linux's default
 LONGER_TIMEOUT = "-o ready_timeout=SECONDS waits longer"
 LONGER_START_PERIOD = "if it is only slow, give its health check a longer `start_period`, since Compose does not wait for it otherwise"
 RESTARTING = "is restarting"
@@ -203,9 +205,19 @@ class ReadinessWait:
 
     def _is_listening(self, container: Inspection) -> bool:
         start = _identify_start(container)
-        if start not in self._listening and read_listening_ports(self._engine, {"": container})[""]:
+        if start not in self._listening and self._list_service_ports(container):
             self._listening.add(start)
         return start in self._listening
+
+    def _list_service_ports(self, container: Inspection) -> set[int]:
+        """Return its open ports, except those for JMX. A JVM opens them, one at random, before its program has begun."""
+        ports = set(read_listening_ports(self._engine, {"": container})[""])
+        commands = " ".join(list_processes(self._engine, container)) if ports else ""
+        if JMX_OPTION not in commands:
+            return ports
+        exposed = container["Config"].get("ExposedPorts") or {}
+        chosen = {port for port in ports if port < FIRST_RANDOM_PORT or f"{port}/tcp" in exposed}
+        return chosen.difference(map(int, JMX_PORT.findall(commands)))
 
     def _measure_age(self, container: Inspection) -> float:
         return time.time() - self._engine.to_local_time(container["State"]["StartedAt"])

@@ -193,3 +193,31 @@ def test_a_secret_is_told_from_a_reference_to_it(form):
         assert has_written_secret(form.format(secret)), secret
     for reference in ("${PASSWORD}", "$$PASSWORD", "${PASSWORD:?set it}"):
         assert not has_written_secret(form.format(reference)), reference
+
+
+KAFKA = {"program": "kafka", "config_path": "/opt/kafka/config/server.properties", "variables": ["KAFKA_PROCESS_ROLES"]}
+MIN_IN_SYNC = Change("kafka", ("min.insync.replicas=2",))
+
+
+@pytest.mark.parametrize(
+    ("path", "prefix"),
+    [
+        (KAFKA["config_path"], "KAFKA"),
+        ("/etc/kafka/kafka.properties", "KAFKA"),
+        ("/opt/bitnami/kafka/config/server.properties", "KAFKA_CFG"),
+    ],
+)
+def test_kafkas_brokers_and_controllers_get_their_images_variable(path, prefix):
+    write_compose(Path(), {"db": {}, "controller": {}})
+    part = make_part(MIN_IN_SYNC, KAFKA | {"config_path": path}, ("db", "controller"))
+    part.fixes[0].nodes = ["n1"]
+    write(part)
+    changed = {"environment": {f"{prefix}_MIN_INSYNC_REPLICAS": "2"}}
+    assert yaml.safe_load(Path("run/fix.yaml").read_text())["services"] == {"db": changed, "controller": changed}
+
+
+@pytest.mark.parametrize("launch", [{"variables": []}, {"config_path": "/my.properties"}, {"config_obstacle": "is mounted"}])
+def test_a_kafka_that_is_not_configured_by_variables_gets_none(launch):
+    write_compose(Path(), {"db": {}})
+    override = write(make_part(MIN_IN_SYNC, KAFKA | launch))
+    assert override.unapplied and not override.file

@@ -181,3 +181,18 @@ def test_no_longer_timeout_is_offered_after_compose_has_given_up(world):
     with pytest.raises(SetupError, match="start_period") as raised:
         waiting.ReadinessWait(world, "sb-abcdef", print).report_failed_service()
     assert "ready_timeout" not in raised.value.way_out
+
+
+@pytest.mark.parametrize(
+    ("command", "early_ports", "is_ready_early"),
+    [
+        ("java -Dcom.sun.management.jmxremote=true Server", (46431,), False),
+        ("java -Dcom.sun.management.jmxremote.port=9101 Server", (9101, 46431), False),
+        ("java -Dcom.sun.management.jmxremote=true Server", (19092, 46431), True),
+        ("server", (50051,), True),
+    ],
+)
+def test_a_jmx_port_does_not_make_a_server_ready(world, monkeypatch, command, early_ports, is_ready_early):
+    monkeypatch.setattr(waiting, "read_listening_ports", lambda *_: {"": early_ports if world.now < 20 else (5432, *early_ports)})
+    world.wait(db=lambda now: State(processes=(command,)))
+    assert world.now == (0 if is_ready_early else 20)
