@@ -9,10 +9,14 @@ from typing import NamedTuple
 
 
 class IdleFault(NamedTuple):
-    """What was observed of a fault that was injected without an effect, and the conditions under which it has one."""
+    """What was observed of a fault that was injected without an effect, and the conditions under which it has one.
+
+    `advice` replaces the usual one, which is to provide those conditions and to run for longer.
+    """
 
     observed: str
     needs: str
+    advice: str = ""
 
 
 NOT_MEASURED = "injected, but its effect was not measured, because the run was killed before the heal"
@@ -26,6 +30,12 @@ _IDLE_FAULTS = {
     "disk_slow": IdleFault("no node was seen using the slow disk", _DISK_USE),
     "memory": IdleFault("no node was seen reaching the memory limit", "a lower limit or more data"),
     "dns": IdleFault("no node was seen looking up a name", "a configuration in which the nodes use host names"),
+    "clients": IdleFault(
+        "no traffic of the run's clients was seen on the affected links",
+        "clients that connect to the addresses that they are given",
+        "a client library that follows the addresses which servers advertise, as Kafka's do, bypasses it. "
+        "Map those to the given ones, and aim the fault at nodes that the clients use",
+    ),
     "partition": _NETWORK,
     "flap": _NETWORK,
 }

@@ -189,8 +189,9 @@ def _advise_on_untested_faults(results: Results) -> str:
         return "`splitbrain doctor` shows which faults work here; run again where this one does, or choose another (--nemesis)"
     for kind, facts in (results.coverage.get("faults") or {}).items():
         if facts["in_place"] and not facts["exercised"]:
-            needs = describe_idle_fault(kind).needs
-            return f"{kind} needs {needs}: add that and a longer --time-limit to the command below, or choose another fault (--nemesis)"
+            idle = describe_idle_fault(kind)
+            advice = idle.advice or "add that and a longer --time-limit to the command below"
+            return f"{kind} needs {idle.needs}: {advice}, or choose another fault (--nemesis)"
     return ""
 
 

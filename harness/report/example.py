@@ -18,6 +18,7 @@ from splitbrain.harness.check.missing_write import describe_missing_write
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.report.log_example import format_log_operation
 from splitbrain.harness.report.values import format_value, split_key
 from splitbrain.harness.store.files import is_regular_file
 from splitbrain.harness.store.results import Results
@@ -250,6 +251,7 @@ def _select_operations(operations: list[CitedOperation], message: str) -> list[C
 def _format_operations(operations: Sequence[CitedOperation], anomaly: Anomaly) -> Iterator[str]:
     """Yield aligned rows, as in `#196/#201  6.812 to 6.820 s  process 1 on n1  write 14: acknowledged`."""
     rows = []
+    cited = [op for operation in operations for op in operation.entries]
     for operation in operations:
         entries = operation.entries
         node = entries[-1].node or entries[0].node
@@ -259,7 +261,7 @@ def _format_operations(operations: Sequence[CitedOperation], anomaly: Anomaly) -
                 "/".join(f"#{op.index}" for op in entries),
                 f"{'' if len(entries) > 1 else 'from ' if operation.invoke else 'until '}{times} s",
                 f"process {entries[0].process}" + (f" on {node}" if node else ""),
-                _format_outcome(operation, anomaly),
+                format_log_operation(entries[-1], anomaly, cited) or _format_outcome(operation, anomaly),
             )
         )
     widths = [max(len(row[column]) for row in rows) for column in range(3)]

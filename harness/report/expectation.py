@@ -7,6 +7,9 @@ from splitbrain.harness.report.maelstrom_terms import describe_model_source
 from splitbrain.harness.report.meanings import WORKLOAD_RULES, describe_model
 from splitbrain.harness.store.results import Results
 
+# Whatever the model is called, a log's polls may be stale, and the sends of its transactions may interleave.
+LOG_RULE = "no acknowledged record is lost, duplicated, skipped or reordered, and no aborted one is polled"
+
 
 def format_model(model: str) -> str:
     """Return a model's name with its description, as in `serializable: transactions behave as if run one at a time, in some order`."""
@@ -19,6 +22,8 @@ def describe_expected(results: Results) -> str:
     workload = results.tested.get("workload") or ("total-queue" if "total-queue" in results.checkers else "")
     rule = WORKLOAD_RULES.get(workload) if results.expected == "linearizable" else None
     text = f"{rule} (checked as linearizable)" if rule else format_model(results.expected)
+    if "log" in results.checkers:
+        text = LOG_RULE
     chosen = results.tested.get("consistency")
     promised = results.tested.get("promised")
     if chosen:
@@ -50,6 +55,8 @@ def _still_holds(model: str, results: Results) -> bool:
 
 def describe_checked(results: Results) -> str:
     """Return the workload's own rule if the model's name would claim more than was checked, or else ""."""
+    if "log" in results.checkers:
+        return f'the rule "{LOG_RULE}"'
     is_any_order = results.expected == "linearizable" and "total-queue" in results.checkers
     return f'the rule "{WORKLOAD_RULES["total-queue"]}"' if is_any_order else ""
 
