@@ -33,12 +33,14 @@ class Call(NamedTuple):
     """A call to make: a method, its arguments (`given`), and the expected value or an Expectation (`right`).
 
     If `token` is set, the previous answer's `ext` field of that name is passed as the last argument.
+    If only a load with the option `only_for` makes the call, a client may answer it with fail.
     """
 
     method: str
     given: list[Any]
     right: Any
     token: str = ""
+    only_for: str = ""
 
 
 ANY = Expectation("anything", lambda answer, _: True)
@@ -90,7 +92,7 @@ LOG_CALLS = [
     Call("poll", [], Expectation("the topic with [[offset, 5]]", has_polled_value, late=True)),
     Call("seek", ["{name}", 0], ANY),
     Call("poll", [], Expectation("the topic with [[offset, 5]] again", has_polled_value, late=True)),
-    Call("subscribe", [["{other}"], {"group": "{other}"}], ANY),
+    Call("subscribe", [["{other}"], {"group": "{other}"}], ANY, only_for="-w subscribe=true"),
 ]
 CALLS: Mapping[str, list[Call]] = {
     "Register": REGISTER_CALLS,

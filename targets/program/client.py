@@ -27,6 +27,8 @@ from splitbrain.targets.program.process import MAX_ANSWER_BYTES, MAX_QUOTED_CHAR
 DESCRIBE_TIMEOUT_S, START_TIMEOUT_S, FIRST_REQUEST_ID = 10.0, 30.0, 1
 UNSUPPORTED_CAPABILITIES = ("Watch", "WatchedKeys", "InteractiveTransactions")  # they need more than a request and an answer
 PRIMARY, READY = STATUS_REQUESTS = ("primary", "ready")  # a program gets these only if `describe` lists them
+WORKLOAD_OPTIONS = "workload_options"  # likewise this field of `open`
+EXTRAS = (*STATUS_REQUESTS, WORKLOAD_OPTIONS)
 DESCRIBE_REQUEST = '{"id":1,"do":"describe"}'
 DOCS_PAGE = "docs/guides/any-language.md"
 
@@ -62,6 +64,7 @@ class ProgramClient:
     errors: ClassVar[ErrorTable] = ErrorTable(())
     program: ClassVar[str]
     status_requests: ClassVar[tuple[str, ...]] = ()
+    wants_workload_options: ClassVar[bool] = False
     starting: ClassVar[dict[str, list[_StartingProgram]]]
 
     def __init__(self, access: Access) -> None:
@@ -83,7 +86,16 @@ class ProgramClient:
     def _build_open_request(self) -> dict[str, Any]:
         host, port = self.access.endpoint(int(self.access.options["port"]))
         nodes = {node.name: list(self.access.site.endpoint(node, int(self.access.options["port"]))) for node in self.access.site.nodes}
-        return {"node": self.access.node.name, "host": host, "port": port, "nodes": nodes, "timeout_s": self.access.timeout_s}
+        fields: dict[str, Any] = {
+            "node": self.access.node.name,
+            "host": host,
+            "port": port,
+            "nodes": nodes,
+            "timeout_s": self.access.timeout_s,
+        }
+        if self.wants_workload_options:
+            fields[WORKLOAD_OPTIONS] = dict(self.access.workload_options)
+        return fields
 
     def format_startup_stderr(self) -> str:
         """Return the last stderr output of a program that is starting for this node, as a suffix for an error message."""
@@ -131,11 +143,12 @@ def parse_answer(line: bytes, request_id: int, program: str) -> Any:
 def build_client_class(program: str) -> type[ProgramClient]:
     """Return a client class with the methods of the capabilities that the program declares. Raise UsageError if it declares none."""
     declared = query_capabilities(program)
-    capabilities = [name for name in declared if name not in STATUS_REQUESTS]
+    capabilities = [name for name in declared if name not in EXTRAS]
     if not capabilities:
         raise UsageError(f"{program} named no capability, only {' and '.join(declared)}", way_out=f"add one, such as Set: {DOCS_PAGE}")
     body: dict[str, Any] = {"program": program, "starting": {}, "capability_methods": {}}
     body["status_requests"] = tuple(name for name in STATUS_REQUESTS if name in declared)
+    body["wants_workload_options"] = WORKLOAD_OPTIONS in declared
     for name in capabilities:
         capability = CAPABILITIES[name]
         renamed = {method: f"{name}_{method}" for method in methods(capability)}  # two capabilities may have methods of one name
@@ -175,7 +188,7 @@ def query_capabilities(program: str) -> list[str]:
     except (Definite, Indefinite) as error:
         raise UsageError(f"{error}{stderr_note}", way_out=hint) from error
     if not isinstance(declared, list) or not declared or (unknown := [name for name in declared if not _is_supported(name)]):
-        supported = ", ".join(name for name in (*CAPABILITIES, *STATUS_REQUESTS) if _is_supported(name))
+        supported = ", ".join(name for name in (*CAPABILITIES, *EXTRAS) if _is_supported(name))
         problem = f"an unknown capability {unknown[0]!r}" if isinstance(declared, list) and declared else "no list of capabilities"
         raise UsageError(f"{program} named {problem}", way_out=f"available: {supported}")
     return [str(name) for name in declared]
@@ -191,4 +204,4 @@ def try_behind_gate(program: str) -> str:
 
 
 def _is_supported(name: Any) -> bool:
-    return name in (*CAPABILITIES, *STATUS_REQUESTS) and name not in UNSUPPORTED_CAPABILITIES
+    return name in (*CAPABILITIES, *EXTRAS) and name not in UNSUPPORTED_CAPABILITIES

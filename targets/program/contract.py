@@ -12,7 +12,7 @@ import secrets
 import socket
 import time
 from collections.abc import AsyncIterator
-from typing import Any
+from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.client_site import site_at_addresses
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError
@@ -25,18 +25,29 @@ from splitbrain.targets.program.status import ask_status
 
 TIMEOUT_S, START_TIMEOUT_S = 5.0, 30.0  # a program in Java may be compiled at its start
 RETRY_INTERVAL_S = 0.2
-StepResult = tuple[str, str]  # (what was tried, the problem or "")
+NOT_CHECKED = (
+    "not checked, because the write did not go to the address that the client was given. If the client follows addresses that servers "
+    "advertise, faults on its connections miss it"
+)
+
+
+class StepResult(NamedTuple):
+    """What was tried, how the client broke the protocol, and what limits its use although it may be correct."""
+
+    step: str
+    problem: str = ""
+    warning: str = ""
 
 
 async def check_contract(program: str, address: str) -> AsyncIterator[StepResult]:
     """Run the checks in order, and yield the result of each."""
     cls = build_client_class(program)
     capabilities = [each.__name__ for each in cls.capability_methods]  # type: ignore[attr-defined]
-    yield f"`describe` lists its capabilities: {', '.join(sorted(capabilities))}", ""
-    yield "`open` returns fail if nothing is listening", await _check_refused_connection(cls)
+    yield StepResult(f"`describe` lists its capabilities: {', '.join(sorted(capabilities))}")
+    yield StepResult("`open` returns fail if nothing is listening", await _check_refused_connection(cls))
     client = _new_client(cls, address)
     outcome = await _describe_outcome(client.open(), START_TIMEOUT_S)
-    yield f"it connects to {address}", "" if outcome == "ok" else outcome
+    yield StepResult(f"it connects to {address}", "" if outcome == "ok" else outcome)
     if outcome != "ok":
         return
     for name in capabilities:
@@ -45,9 +56,9 @@ async def check_contract(program: str, address: str) -> AsyncIterator[StepResult
     for request in cls.status_requests:
         yield await _check_status(client, request)
     unknown_outcome = await _describe_outcome(client.ask("Nonsense.call", {}), TIMEOUT_S)
-    yield "an unknown request returns fail", "" if unknown_outcome.startswith("fail") else f"it answered {unknown_outcome}"
+    yield StepResult("an unknown request returns fail", "" if unknown_outcome.startswith("fail") else f"it answered {unknown_outcome}")
     assert client.process is not None
-    yield "it exits when stdin is closed", "" if await client.process.stop() else "it kept running and was killed"
+    yield StepResult("it exits when stdin is closed", "" if await client.process.stop() else "it kept running and was killed")
     async for step in _check_lost_response(cls, address, capabilities):
         yield step
 
@@ -86,12 +97,12 @@ async def _check_status(client: ProgramClient, request: str) -> StepResult:
     try:
         answer = await asyncio.wait_for(ask_status(client, request), TIMEOUT_S)
     except TimeoutError:
-        return step, f"no answer within {TIMEOUT_S:g} s"
+        return StepResult(step, f"no answer within {TIMEOUT_S:g} s")
     except SetupError as error:
-        return step, error.seen
+        return StepResult(step, error.seen)
     except (Definite, Indefinite) as error:
-        return step, str(error) or "it answered fail or info"
-    return step, "it answered false" if request == READY and not answer else ""
+        return StepResult(step, str(error) or "it answered fail or info")
+    return StepResult(step, "it answered false" if request == READY and not answer else "")
 
 
 async def check_capability(client: ProgramClient, capability: str) -> AsyncIterator[StepResult]:
@@ -101,14 +112,21 @@ async def check_capability(client: ProgramClient, capability: str) -> AsyncItera
     context, ext = CallContext(name, f"{name}-2", None), dict[str, Any]()
     for call in CALLS[capability]:
         args = [*_fill_placeholders(call.given, context), *([ext.get(call.token)] if call.token else [])]
-        problem, answer = await _check_call(getattr(capability_client, call.method), args, call, context)
-        yield f"{capability}.{call.method}({', '.join(map(str, args))})", problem
+        step = f"{capability}.{call.method}({', '.join(map(str, args))})"
+        try:
+            problem, answer = await _check_call(getattr(capability_client, call.method), args, call, context)
+        except Definite as error:
+            if call.only_for:
+                yield StepResult(step, warning=f"it answered fail ({error}), so the client cannot run with {call.only_for}")
+                continue
+            problem, answer = str(error) or "it answered fail", None
+        yield StepResult(step, problem)
         value, ext = (answer.value, answer.ext or {}) if isinstance(answer, Result) else (answer, {})
         context = context._replace(last=value)
 
 
 async def _check_call(method: Any, args: list[Any], call: Call, context: CallContext) -> tuple[str, Any]:
-    """Make one call, and return (the problem with its answer or "", the answer)."""
+    """Make one call, and return (the problem with its answer or "", the answer). Raise Definite if it answers fail."""
     expectation = call.right if isinstance(call.right, Expectation) else None
     expected = None if expectation else _fill_placeholders(call.right, context)
     deadline = time.monotonic() + TIMEOUT_S
@@ -117,8 +135,8 @@ async def _check_call(method: Any, args: list[Any], call: Call, context: CallCon
             answer = await asyncio.wait_for(method(*args), TIMEOUT_S)
         except TimeoutError:
             return f"no answer within {TIMEOUT_S:g} s", None
-        except (Definite, Indefinite) as error:
-            return str(error), None
+        except Indefinite as error:
+            return str(error) or "it answered info", None
         value = answer.value if isinstance(answer, Result) else answer
         if _is_expected(value, expectation, expected, context):
             return "", answer
@@ -161,9 +179,9 @@ async def _check_lost_response(cls: type[ProgramClient], address: str, capabilit
             )
         await client.close()
     if not relay.lost:
-        yield f"{step}: skipped, because the client does not connect to the address that it is given", ""
+        yield StepResult(step, warning=NOT_CHECKED)
     else:
-        yield step, f"it answered {outcome}" if outcome.startswith(("ok", "fail")) else ""
+        yield StepResult(step, f"it answered {outcome}" if outcome.startswith(("ok", "fail")) else "")
 
 
 def _fill_placeholders(value: Any, context: CallContext) -> Any:

@@ -67,5 +67,6 @@ async def test_a_program_names_the_primary_and_the_ready_nodes(tmp_path):
 
 @pytest.mark.parametrize(("primary", "ready", "is_wrong"), [("False", "True", False), ("'false'", "False", True)])
 async def test_client_check_covers_them(tmp_path, primary, ready, is_wrong):
-    problems = dict([step async for step in check_contract(write_program(tmp_path, STATUS % (primary, ready)), "127.0.0.1:7")])
+    results = check_contract(write_program(tmp_path, STATUS % (primary, ready)), "127.0.0.1:7")
+    problems = {result.step: result.problem async for result in results}
     assert bool(problems["`primary` returns true or false"]) == bool(problems["`ready` returns true"]) == is_wrong

@@ -11,6 +11,7 @@ import os
 from splitbrain.harness.clusters.client_site import site_at_addresses
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.util.formatting import format_count
 
 
 def client_check_command(program: str, address: str) -> int:
@@ -23,9 +24,18 @@ def client_check_command(program: str, address: str) -> int:
 
 
 async def _run_contract(program: str, address: str) -> int:
-    failures = 0
-    async for step, why in find("contracts", "client")(program, address):
-        failures += bool(why)
-        print(f"{'WRONG' if why else 'ok   '}  {step}{f': {why}' if why else ''}", flush=True)
-    print("the client follows the protocol" if not failures else f"{failures} {'check' if failures == 1 else 'checks'} failed")
-    return 1 if failures else 0
+    failures = warnings = 0
+    async for step, problem, warning in find("contracts", "client")(program, address):
+        if problem:
+            failures += 1
+            print(f"WRONG  {step}: {problem}", flush=True)
+        elif warning:
+            warnings += 1
+            print(f"warn   {step}: {warning}", flush=True)
+        else:
+            print(f"ok     {step}", flush=True)
+    if failures:
+        print(f"{format_count(failures, 'check')} failed")
+        return 1
+    print(f"no check failed, but {warnings} gave a warning" if warnings else "the client follows the protocol")
+    return 0

@@ -1,0 +1,22 @@
+"""`client-check` warns of what it could not check, and of what only some loads need."""
+
+import pytest
+
+from splitbrain.harness.cli.commands.client_check_command import _run_contract
+from tests.targets.programs import write_program
+
+# A log in the program's memory. Like a client that follows advertised addresses, it never connects to the one that it is given.
+LOG = """do = request['do']
+    if do == 'Log.send': topic = request['topic']
+    answers = {'describe': ['Log'], 'Log.assign': None, 'Log.seek': None, 'Log.send': 0, 'Log.poll': {vars().get('topic'): [[0, 5]]}}
+    if request.get('port') == %d: answers['open'] = None
+    answer = {'id': request['id'], **({'ok': answers[do]} if do in answers else {'fail': 'refused'})}
+    if do == 'Log.subscribe': answer = {'id': request['id'], %r: 'no groups'}"""
+
+
+@pytest.mark.parametrize(("answer", "label", "exit_code"), [("ok", "ok", 0), ("fail", "warn", 0), ("nonsense", "WRONG", 1)])
+async def test_subscribe_is_optional_and_a_skipped_check_is_a_warning(tmp_path, capsys, unused_tcp_port, answer, label, exit_code):
+    program = write_program(tmp_path, LOG % (unused_tcp_port, answer))
+    assert await _run_contract(program, f"127.0.0.1:{unused_tcp_port}") == exit_code
+    lines = capsys.readouterr().out.splitlines()
+    assert [line.split()[0] for line in lines if "Log.subscribe(" in line or "response is lost" in line] == [label, "warn"]
