@@ -119,6 +119,12 @@ def test_in_a_race_values_have_moved_only_if_a_key_was_skipped(keys, values, rul
     assert name_rule(references, race("a b", *list_rows(keys, values)), routes=ROUTES)[0] == rule
 
 
+def test_an_oversold_item_is_described_by_its_orders():
+    alone = [DEBIT, ORDER, send()]
+    trial = race("a b", update("wallets", n=-2), ORDER, ORDER, send(), send())
+    assert decide(compare(run_in_turn(alone, alone, second=409), trial)).excess == ("added 2 rows to orders", "add 1")
+
+
 def test_the_whole_difference_of_an_excess():
     trial = hit(update("wallets", n=-2), add("notes"), send())
     assert decide(compare(run_alone(DEBIT, ORDER, send()), trial)) == Difference(
