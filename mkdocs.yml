@@ -55,167 +55,62 @@ not_in_nav: /repository/
 
 # One line per page. The title is the page's first heading, unless it is given here.
 nav:
-  - Getting started:
+  - Start:
       - Overview: index.md
       - getting-started.md
-  - Concepts:
-      - concepts/histories.md
-      - concepts/loads.md
-      - concepts/consistency.md
-      - concepts/verdicts.md
-      - concepts/checkers.md
-      - concepts/compiled-code.md
-      - concepts/faults.md
-      - concepts/crash-states.md
-      - concepts/application-bugs.md
-      - concepts/safety.md
-      - concepts/limits.md
-  - Guides:
+      - guides/platforms.md
+  - Test a cluster:
       - guides/copies.md
-      - guides/assessment.md
       - guides/failover.md
-      - guides/application-failover.md
-      - guides/changing-nodes.md
-      - guides/any-system.md
-      - guides/connection-urls.md
+      - guides/schedules.md
       - guides/compose.md
-      - guides/kubernetes.md
-      - guides/isolation.md
+      - guides/search.md
+      - guides/pytest-and-ci.md
+  - Read the result:
+      - concepts/verdicts.md
+      - guides/run-folders.md
+      - guides/shrink.md
+      - guides/troubleshooting.md
+      - concepts/safety.md
+  - Your system:
+      - systems/index.md
+      - guides/any-system.md
+      - guides/any-language.md
+      - guides/write-a-target.md
+      - extending/index.md
+  - Other jobs:
+      - guides/application-failover.md
       - guides/recording.md
       - guides/applications.md
       - guides/check-a-history.md
-      - guides/inject-by-hand.md
-      - guides/write-a-target.md
-      - Other shapes of system: guides/system-shapes.md
-      - guides/inside-the-nodes.md
-      - guides/any-language.md
-      - guides/embedded.md
-      - guides/ssh.md
-      - guides/schedules.md
-      - guides/varied-sql.md
-      - guides/search.md
       - guides/crash-points.md
-      - guides/pytest-and-ci.md
-      - guides/remote-engines.md
-      - guides/platforms.md
-      - guides/run-folders.md
-      - guides/merged-log.md
-      - guides/diff.md
       - guides/maelstrom.md
-      - guides/specs.md
-      - guides/pacelc.md
-  - Systems:
-      - systems/index.md
-      - systems/postgres.md
-      - systems/mysql.md
-      - systems/mariadb.md
-      - systems/redis.md
-      - systems/etcd.md
-      - systems/nats.md
-      - systems/rabbitmq.md
-      - systems/zookeeper.md
-      - systems/mongodb.md
-      - systems/opensearch.md
-      - systems/consul.md
-      - systems/s3.md
-  - Patterns:
+      - guides/kubernetes.md
+      - guides/ssh.md
+      - guides/connection-urls.md
       - guides/patterns.md
-      - guides/order-service.md
-      - patterns/index.md
-      - patterns/atomic-registers.md
-      - patterns/background-compaction.md
-      - patterns/causal-delivery.md
-      - patterns/closing-time-as-an-interval.md
-      - patterns/commit-wait.md
-      - patterns/compaction-that-keeps-tombstones.md
-      - patterns/compare-and-set.md
-      - patterns/crash-safe-compaction.md
-      - patterns/detecting-inconsistency.md
-      - patterns/durability.md
-      - patterns/fencing-tokens.md
-      - patterns/full-repair.md
-      - patterns/hinted-handoff.md
-      - patterns/idempotency-keys.md
-      - patterns/immutable-entries.md
-      - patterns/immutable-event-log.md
-      - patterns/lease-margin.md
-      - patterns/observed-remove-sets.md
-      - patterns/read-repair.md
-      - patterns/reads-of-a-projection-at-a-version.md
-      - patterns/replicated-counters.md
-      - patterns/session-guarantees.md
-      - patterns/siblings.md
-      - patterns/skew-monitor.md
-      - patterns/sloppy-quorums.md
-      - patterns/snapshots.md
-      - patterns/stamps.md
-      - patterns/tombstone-grace.md
-      - patterns/tunable-quorums.md
-      - patterns/unique-claims.md
-  - Extending:
-      - extending/index.md
-      - extending/workload.md
-      - extending/checker.md
-      - extending/fault.md
-      - extending/format.md
-      - extending/panel.md
   - Reference:
-      - reference/glossary.md
       - reference/commands.md
       - reference/targets.md
       - reference/workloads.md
       - reference/faults.md
+      - concepts/faults.md
       - reference/schedules.md
-      - reference/search.md
-      - reference/crash-points.md
-      - reference/sweeps.md
-      - reference/checkers.md
-      - reference/history-formats.md
-      - reference/availability.md
-      - reference/fixes.md
       - reference/system-files.md
-      - reference/applications.md
-      - reference/copy-isolation.md
-      - reference/copy-disks.md
-      - reference/connection-urls.md
-      - reference/kubernetes.md
-      - reference/ssh.md
-      - reference/own-targets.md
-      - reference/client-protocol.md
-      - reference/maelstrom.md
-      - reference/pattern-stores.md
-      - reference/scenarios.md
-      - reference/effects.md
+      - concepts/consistency.md
+      - concepts/checkers.md
+      - reference/checkers.md
       - reference/judging.md
-      - reference/recording.md
-      - reference/python-api.md
+      - reference/history-formats.md
       - reference/results.md
-      - reference/foreign-runs.md
+      - reference/result-fields.md
+      - reference/patterns.md
+      - reference/python-api.md
       - reference/stability.md
   - Evidence:
-      - evidence/index.md
-      - evidence/power.md
-      - evidence/track-record.md
-      - evidence/failover.md
-      - evidence/client-stacks.md
-      - evidence/applications.md
-      - evidence/new-findings.md
-      - evidence/validation.md
-      - evidence/guards.md
-      - evidence/isolation.md
-      - evidence/varied-sql.md
-      - evidence/faults.md
-      - evidence/crash-points.md
-      - evidence/programs.md
-      - evidence/kubernetes.md
-      - evidence/benchmarks.md
-      - evidence/search.md
-      - evidence/assessment.md
-      - evidence/copies.md
-      - evidence/causes.md
-      - evidence/waits.md
-      - evidence/patterns.md
-      - evidence/pacelc.md
+      - evidence/bugs.md
+      - evidence/correctness.md
+      - evidence/speed.md
   - Development:
       - development/design.md
       - development/ci.md

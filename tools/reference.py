@@ -15,10 +15,12 @@ from splitbrain.harness.check.protocol import known_models
 from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.harness.core.registry import find, list_registered
 from tools.reference_api import format_python_api
+from tools.reference_clusters import format_faults_by_cluster
 from tools.reference_commands import format_commands
 from tools.reference_markdown import escape, format_docstring, format_table
 from tools.reference_options import OptionTables
 from tools.reference_patterns import format_patterns
+from tools.reference_results import format_result_fields
 
 FOLDER = Path(__file__).parents[1] / "docs" / "reference"
 COMMAND = ".venv/bin/python -m tools.reference"
@@ -76,8 +78,9 @@ def format_faults() -> Iterator[str]:
         "Select faults with `--nemesis NAME`. Set options, and the nodes as `target`, in a [schedule](../guides/schedules.md), or with "
         "`splitbrain fault NAME -p KEY=VALUE`. Options are shown with their defaults. "
         "`splitbrain list faults` prints an overview, and `splitbrain doctor` shows which are "
-        "available on this machine. [Concepts](../concepts/faults.md) explains how they are injected, verified and healed."
+        "available on this machine. [How faults work](../concepts/faults.md) explains how they are injected, verified and healed."
     )
+    yield from format_faults_by_cluster({name: cls.effect for name, cls in classes.items()})
     yield from _format_sections(_format_module_docstrings(classes), _collect_options(classes))
     yield "## Schedules"
     yield "Select a shipped schedule with `--schedule NAME`."
@@ -142,6 +145,7 @@ PAGES: dict[str, Callable[[], Iterator[str]]] = {
     "faults.md": format_faults,
     "patterns.md": format_patterns,
     "python-api.md": format_python_api,
+    "result-fields.md": format_result_fields,
     "targets.md": format_targets,
     "workloads.md": format_workloads,
 }

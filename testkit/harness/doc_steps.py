@@ -19,7 +19,7 @@ BLOCK = re.compile(r"^(?:([^\n]*)\n\n)?```(\w*)\n(.*?)^```$", re.DOTALL | re.MUL
 FILE = re.compile(r"(?:[Ss]ave this as|this is) `([^`]+)`[^`]*:$")
 EXPECTED = re.compile(r"(valid|invalid|unknown)\b|exit code (\d+)", re.IGNORECASE)
 VERDICT_CODES = {"VALID": 0, "INVALID": 1, "UNKNOWN": 2}
-PROGRAMS = "splitbrain|pytest|pip|python3?|dask|docker|docker-compose|kubectl|kind|minikube|redis-server|git|sudo|systemctl|export|eval"
+PROGRAMS = "splitbrain|pytest|pip|python3?|dask|docker|docker-compose|kubectl|kind|minikube|redis-server|git|cp|sudo|systemctl|export|eval"
 COMMAND = rf"(?:{PROGRAMS}|\./dev) "
 COMPOSE_UP = re.compile(r"docker compose -p (\w+) -f (\S+) up ")
 LOOPBACK_PORT = re.compile(r"(?<=127\.0\.0\.1:)[1-9]\d+")

@@ -43,7 +43,7 @@ def test_committed_page_is_current(page):
 
 @pytest.mark.parametrize("kind", ["checkers", "faults", "targets", "workloads"])
 def test_every_registered_name_has_a_section(kind):
-    assert list_headings(f"{kind}.md") - {"Schedules"} == set(list_registered(kind))
+    assert list_headings(f"{kind}.md") - {"Schedules", "Faults by cluster"} == set(list_registered(kind))
 
 
 def test_every_exported_name_has_a_section():

@@ -105,7 +105,7 @@ def test_json_has_documented_fields(files):
     ended = splitbrain("check", files["lost"], files["unreadable"], "--json")
     found, error = (json.loads(line) for line in ended.stdout.splitlines())
     assert set(found) == FIELDS
-    documented = (TOP / "docs" / "reference/results.md").read_text()
+    documented = (TOP / "docs" / "reference/result-fields.md").read_text()
     assert all(f"`{field}`" in documented for field in FIELDS)
     assert (found["schema"], found["expected"], found["counts"], found["not"]) == (1, "linearizable", {"lost-write": 1}, ["linearizable"])
     facts = {"reads": 1, "elements": 1, "known": 1, "seen": 0, "lost": 1, "stale": 0, "never_read": 0}
