@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 DOCS = Path(__file__).parents[2] / "docs"
 BLOCK = re.compile(r"^(?:([^\n]*)\n\n)?```(\w*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
+CODE = re.compile(r"^```.*?^```", re.DOTALL | re.MULTILINE)
 FILE = re.compile(r"(?:[Ss]ave this as|this is) `([^`]+)`[^`]*:$")
 EXPECTED = re.compile(r"(valid|invalid|unknown)\b|exit code (\d+)", re.IGNORECASE)
 VERDICT_CODES = {"VALID": 0, "INVALID": 1, "UNKNOWN": 2}
@@ -62,6 +63,18 @@ def find_unrun_commands(text: str) -> list[str]:
     inline = [" ".join(code.split()) for code in re.findall(r"`([^`]+)`", BLOCK.sub(r"\1", text))]
     in_workflows = [line for _, language, body in BLOCK.findall(text) if language == "yaml" for line in re.findall(r"\brun: (.+)", body)]
     return [code for code in inline if re.match(COMMAND, code)] + in_workflows
+
+
+def list_anchors(page):
+    """Return the anchors of a page: those that it declares, and those that GitHub generates for its headings."""
+    text = CODE.sub("", page.read_text())
+    titles = re.findall(r"^#+ (.*)$", text, re.MULTILINE) + re.findall(r'<a id="(\w+)">', text)
+    return {re.sub(r"[^\w\- ]", "", title.strip().lower()).replace(" ", "-") for title in titles}
+
+
+def is_forwarding_page(path):
+    """Return whether a file only says where a page has moved."""
+    return path.suffix == ".md" and path.read_text().startswith("# Moved\n")
 
 
 def find_free_port():

@@ -5,16 +5,11 @@ from pathlib import Path
 
 import pytest
 
+from testkit.harness.doc_steps import CODE, is_forwarding_page, list_anchors
+
 TOP = Path(__file__).parents[2]
-PAGES = [TOP / "README.md", *sorted((TOP / "docs").rglob("*.md"))]
-CODE = re.compile(r"^```.*?^```", re.DOTALL | re.MULTILINE)
-
-
-def list_anchors(page):
-    """Return the anchors of a page: those that it declares, and those that GitHub generates for its headings."""
-    text = CODE.sub("", page.read_text())
-    titles = re.findall(r"^#+ (.*)$", text, re.MULTILINE) + re.findall(r'<a id="(\w+)">', text)
-    return {re.sub(r"[^\w\- ]", "", title.strip().lower()).replace(" ", "-") for title in titles}
+OTHER_PAGES = ("README.md", "CONTRIBUTING.md", "examples/README.md", "nemeses/LINKS.md", "targets/FIXES.md")
+PAGES = [*(TOP / name for name in OTHER_PAGES), *sorted((TOP / "docs").rglob("*.md"))]
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(TOP)))
@@ -24,6 +19,7 @@ def test_link_targets_exist(page):
         name, _, heading = link.partition("#")
         file = page.parent / name if name else page
         assert file.exists(), link
+        assert not is_forwarding_page(file), link
         assert not heading or heading in list_anchors(file), link
 
 
