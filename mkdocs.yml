@@ -51,7 +51,31 @@ validation:
   absolute_links: warn
   unrecognized_links: warn
   anchors: warn
-not_in_nav: /repository/
+
+# Beside the published files, these are pages that released versions name, and that only say where their text has moved.
+not_in_nav: |
+  /repository/
+  /any-language.md
+  /checkers.md
+  /concepts/application-bugs.md
+  /design.md
+  /evidence/patterns.md
+  /extending/format.md
+  /faults.md
+  /guides/embedded.md
+  /guides/inside-the-nodes.md
+  /guides/order-service.md
+  /guides/specs.md
+  /guides/target-detection.md
+  /order-service.md
+  /patterns.md
+  /patterns/atomic-registers.md
+  /patterns/compare-and-set.md
+  /patterns/index.md
+  /schedules.md
+  /search.md
+  /specs.md
+  /write-a-target.md
 
 # One line per page. The title is the page's first heading, unless it is given here.
 nav:
@@ -74,6 +98,7 @@ nav:
       - concepts/safety.md
   - Your system:
       - systems/index.md
+      - systems/kafka.md
       - guides/any-system.md
       - guides/any-language.md
       - guides/write-a-target.md

@@ -29,6 +29,7 @@ from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.docker_target import Echo
 
 TOP = Path(__file__).resolve().parents[1]
+PAGES = ("README.md", "examples/README.md")
 WAYS = ("clone", "wheel", "git")
 DEVELOPER_VARIABLES = ("SPLITBRAIN_", "PYTHONPATH", "VIRTUAL_ENV", "NUMBA_", "GITHUB_")  # prefixes
 UNKNOWN_FOR_INVALID = "exit code 2, not 1"
@@ -85,7 +86,8 @@ def try_way(way: str, scratch: Path) -> list[str]:
     if failed := run_steps(list_installation(way, clone), folder, environment):
         return failed
     # `./dev test` would install the development tools, and so hide a missing dependency.
-    examples = isolate_steps([step for step in iter_steps(clone / "README.md") if not step.text.startswith("./dev ")])
+    steps = [step for page in PAGES for step in iter_steps(clone / page) if not step.text.startswith("./dev ")]
+    examples = isolate_steps(steps)
     failed = run_steps(examples, folder, environment)
     if failed and all(output.endswith(UNKNOWN_FOR_INVALID) for output in failed):
         print("retried: a busy machine can make a run UNKNOWN; a wrong verdict is never retried", flush=True)

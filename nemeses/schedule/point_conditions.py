@@ -1,4 +1,4 @@
-"""Parses the condition of a line that waits for a crash point (docs/reference/crash-points.md).
+"""Parses the condition of a line that waits for a crash point (docs/guides/crash-points.md).
 
     before|after CALL [PATH] [to PATH] [#N] [following CALL [PATH] [to PATH]] [on NODES] [since NAME EVENT] [within TIME]
 

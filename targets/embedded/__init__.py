@@ -1,6 +1,6 @@
 """One process with a data folder: an embedded store or a command-line program, given as a Python class or a program in any language.
 
-Runs       one node, on which a small host process opens the store and calls its methods, one at a time (docs/guides/embedded.md)
+Runs       one node, on which a small host process opens the store and calls its methods, one at a time (docs/guides/crash-points.md)
 Ready      the store has been opened; if that raises an exception, the process exits with it
 Primary    none
 Options    store, python, settings, survives, keys, per_key, value_size

@@ -17,7 +17,7 @@ from splitbrain.harness.core.registry import split_file
 from splitbrain.targets.program.client import DESCRIBE_REQUEST, DESCRIBE_TIMEOUT_S, parse_answer
 from splitbrain.targets.program.process import run_one_request
 
-DOCS_PAGE = "docs/guides/embedded.md"
+DOCS_PAGE = "docs/guides/crash-points.md#test-an-embedded-store"
 WRITES = frozenset({"put", "put_many", "append", "append_many", "enqueue"})
 
 

@@ -35,10 +35,10 @@ from testkit.harness.ssh_hosts import Hosts
 from testkit.programs import needs_programs
 from tests.harness.wheel import TOP, build_wheel, make_offline_env
 
-README = TOP / "README.md"
+READMES = (TOP / "README.md", TOP / "examples/README.md")
 TUTORIAL = DOCS / "getting-started.md"
 SECTIONS = ("guides", "extending", "systems", "concepts")
-PAGES = [README, DOCS / "index.md", TUTORIAL, *(page for part in SECTIONS for page in sorted((DOCS / part).glob("*.md")))]
+PAGES = [*READMES, DOCS / "index.md", TUTORIAL, *(page for part in SECTIONS for page in sorted((DOCS / part).glob("*.md")))]
 # Commands that install packages or would run this test again: the file that covers each, and the text that shows it.
 RUN_ELSEWHERE = {
     "./dev demo": (".ci/run", ".ci/readme.py clone"),
@@ -50,7 +50,7 @@ REASONS_NOT_TO_RUN = {
     r"(?<![\w$-])(RUN|TARGET|WORKLOAD|PROJECT|HOSTS?|URL|PRIMARY_URL|FILE|OWNER)\b": "it has a placeholder for the reader to fill in",
     r"@db\.example/": "it needs the reader's server; connection-urls.md runs one on loopback",
     r"--context kind-dev|^kind |^minikube ": "kind and minikube need a registry; test_kubernetes_attach.py uses the lab instead",
-    r"^\./dev vm test$": "it builds and emulates a machine, which takes longer than a page may",
+    r"^docker rmi ": "it would remove the images that other tests use",
     r"^docker (build|run) |^export SPLITBRAIN_AGENT_IMAGE=": "the image's base comes from a registry",
     r"^sudo (sysctl|apt-get) ": "it changes the whole machine, and is meant for Ubuntu",
     r"podman\.sock": "it needs Podman and a systemd user session",
@@ -60,7 +60,7 @@ REASONS_NOT_TO_RUN = {
     r"^splitbrain (search etcd .*--crash-points|track redis)$": "it takes longer than a page may; docs/evidence has its results",
     r"^splitbrain prepare --kernels$": "it takes minutes, and writes to the installed package",
     r"^pip wheel --no-deps \.$": "it needs a clone; the tutorial's test builds the wheel in tests/harness/wheel.py",
-    r"^pytest --junitxml=|^docker compose -p shop up -d --build --wait$": "it is a step of a workflow, which only GitHub runs",
+    r"^docker compose -p shop up -d --build --wait$": "it is a step of a workflow, which only GitHub runs",
 }
 # The name of a command, as in "`splitbrain serve` shows all runs", which asks the reader to type nothing.
 COMMAND_NAME = re.compile(r"splitbrain (list )?[a-z-]+|docker (kill|stop( -t \d+)?)|\./dev docs serve")
@@ -90,19 +90,19 @@ def choose_marks(page, section):
     marks += [needs_programs(program) for program, pattern in PROGRAM_PATTERNS.items() if re.search(pattern, text)]
     if STARTS_NODES.search(text):
         marks += [pytest.mark.cluster, pytest.mark.timing]
-    if re.search("docker|--compose|--ssh-hosts", text):
+    if re.search(r"docker|--compose|compose\.yaml|--ssh-hosts", text):
         marks.append(pytest.mark.docker)
-    if len(re.findall(r"splitbrain (run|maelstrom) ", text)) > MAX_RUNS_IN_CI or re.search(r"splitbrain (matrix|search) ", text):
+    if len(re.findall(r"splitbrain (run|maelstrom) ", text)) > MAX_RUNS_IN_CI or re.search(r"splitbrain (matrix|search|shrink) ", text):
         marks.append(pytest.mark.long)
     return marks
 
 
-# .ci/readme.py runs the README's commands, in every run of CI.
+# .ci/readme.py runs the commands of the READMEs, in every run of CI.
 RUN_PAGES = [
     pytest.param(page, section, marks=choose_marks(page, section), id=f"{name_page(page)}#{section.lower()}".rstrip("#"))
     for page in PAGES
     for section in list_sections(page)
-    if page != README and list_commands(page, section)
+    if page not in READMES and list_commands(page, section)
 ]
 
 
@@ -267,5 +267,7 @@ def test_wrong_code_missing_verdict_and_early_end_are_failures():
 
 def test_tutorial_files_match_example():
     saved = {step.name: step.text for step in iter_steps(TUTORIAL) if step.name}
-    for name in ("guests.py", "target.py", ".github/workflows/test.yml"):
-        assert saved[name] == (TOP / "examples" / "guests" / name).read_text(), name
+    example = TOP / "examples" / "power-cut"  # the tutorial shows its output
+    assert saved["redis/Dockerfile"] == (example / "Dockerfile").read_text()
+    project = (example / "compose.yaml").read_text().replace("${APPENDFSYNC:-no}", "no").replace("build: .", "build: redis")
+    assert project.endswith(saved["compose.yaml"])

@@ -73,7 +73,7 @@ class StatusInvariant:
     def __init__(self, rule: Rule, test: Callable[..., Any] | None = None) -> None:
         if not all(isinstance(text, str) and text for text in (rule.name, *rule.fields)):
             problem = f"{type(self).__name__} takes its name and the names of fields as text, but got {[rule.name, *rule.fields]}"
-            raise UsageError(problem, way_out="see docs/guides/inside-the-nodes.md")
+            raise UsageError(problem, way_out="see docs/guides/write-a-target.md#look-inside-the-nodes")
         self.rule, self.test = rule, test
 
 

@@ -151,7 +151,7 @@ def _parse_ops(path: Path, data: bytes) -> History:
     for i, item in enumerate(items):
         if not isinstance(item, dict):
             message = f"{path}, operation {i}: {str(item)[:40]!r} is not an operation, and the file matches no other format"
-            hint = "select one of `splitbrain list formats` with --format, or write a small reader for yours: docs/extending/format.md"
+            hint = "select one of `splitbrain list formats` with --format, or write a small reader for yours: docs/extending/index.md"
             raise HistoryError(message, way_out=hint)
         try:
             raws.append(to_raw_op(item))

@@ -52,7 +52,7 @@ def test_finding_has_rule_values_cause_outcomes_pattern_and_replay():
         ("cause", "when the answer to [worker -> payments: POST /charges] was lost, worker sent POST /charges to payments again"),
         ("requests", "ann succeeded (201)"),
         ("evidence", "confirmed: it happened again when the trial was repeated; 1 other fault breaks it too"),
-        ("pattern", "retry without an idempotency key: docs/concepts/application-bugs.md#retry-without-an-idempotency-key"),
+        ("pattern", "retry without an idempotency key: docs/reference/judging.md#retry-without-an-idempotency-key"),
         ("replay", REPLAY),
     ]
 
@@ -127,7 +127,9 @@ def test_builtin_check_is_a_warning_with_a_replay_and_a_hint(tmp_path):
 
 def test_every_pattern_has_a_section_in_the_guide():
     assert set(PATTERNS) == set(re.findall(r"^    ([a-z-]+)  ", patterns.__doc__, re.MULTILINE))
-    headings = re.findall(r"^## (.*)", (Path(__file__).parents[3] / GUIDE).read_text(), re.MULTILINE)
+    page = (Path(__file__).parents[3] / GUIDE).read_text()
+    section = page.partition("\n## Common bugs\n")[2].partition("\n## ")[0]
+    headings = re.findall(r"^### (.*)", section, re.MULTILINE)
     assert {f"{GUIDE}#{each.lower().replace(' ', '-')}" for each in headings} == {each.link for each in PATTERNS.values()}
 
 

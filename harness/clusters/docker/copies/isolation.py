@@ -1,4 +1,4 @@
-"""Rewrites a resolved project so that it shares nothing with the original, or refuses it. See docs/reference/copy-isolation.md."""
+"""Rewrites a resolved project so that it shares nothing with the original, or refuses it. See docs/guides/copies.md."""
 
 from __future__ import annotations
 
