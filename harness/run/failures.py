@@ -99,7 +99,9 @@ def _restart_replica(layout: Layout) -> Failure:
         return failure
     if layout.data_nodes == 1 or layout.primaries:
         return failure._replace(inapplicable="it has no replica")
-    return failure._replace(inapplicable="no node is known as the primary, so the next failure covers this one")
+    return failure._replace(
+        inapplicable="no node is known as the primary, so the other rows take any node; if there is a leader, its failure may cost more"
+    )
 
 
 def _kill_controller(layout: Layout) -> Failure:

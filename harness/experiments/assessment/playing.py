@@ -137,7 +137,8 @@ class Assessment:
             self._play_row(part)
             self._store_record()
             results = judge_assessment(self._folder, self._record, self._results)
-            self._say(format_progress(results, part))
+            for line in format_progress(results, part).splitlines():
+                self._say(line)
             if self._request.plan.stop_on_anomaly and results.valid is False:
                 self._give_up("--stop-on-anomaly ended the run")
 

@@ -20,7 +20,7 @@ from splitbrain.harness.core.aliases import list_node_aliases
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.core.verdict import Anomaly, AtEnd
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.assessment import playing, stage
 from splitbrain.harness.run.preparation import facts
@@ -475,3 +475,9 @@ def test_a_node_that_stores_nothing_is_no_replica(project):
     view = View(NODES, {}, AsyncMock(return_value=["n1"]), Random(1), 1.0)
     assert [asyncio.run(resolve_selector(line.target, view)) for _ in range(10)] == [["n2"]] * 10
     assert read_results()["assessed"]["services"][0]["nodes"] == 2
+
+
+def test_a_broken_node_is_announced_on_a_line_of_its_own(project, capsys):
+    project.outcomes = {"replica-restart": BROKEN | {"anomalies": [Anomaly("not-recovered", "it keeps failing", [])]}}
+    main(["run", *RUNNING])
+    assert "it keeps failing" in map(str.strip, capsys.readouterr().err.splitlines())
