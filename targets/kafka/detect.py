@@ -86,7 +86,8 @@ def _add_listener(broker: Instance, properties: Properties, container: Container
     if not choices:  # its script has yet to fill in the ports
         return broker
     listener, login = choices[0]
-    settings, options = dict(broker.settings), {}
+    settings = dict(broker.settings)
+    options: dict[str, str] = {}
     if listener.explain_obstacle():
         settings[OBSTACLE] = ", and ".join(each.explain_obstacle() for each, _ in choices)
     elif listener.protocol == SASL:
