@@ -30,10 +30,6 @@ QUERY_TIMEOUT_S = 5.0
 KRAFT_SESSION_MS, ZOOKEEPER_SESSION_MS = 9000, 18000  # Kafka's defaults
 ELECTION_S = 2.0  # after a broker's session has expired
 RUN_TOPIC = re.compile(r"[0-9a-f]{6}-(log\d+|set)")
-OPEN_QUESTIONS = (
-    "whether your producers use acks=all; if not, a failover can lose their latest records",
-    "whether a consumer or MirrorMaker subscribes to a pattern that matches the run's topics",
-)
 LISTENER_HINT = "add a listener on all addresses, with PLAINTEXT, or with SASL_PLAINTEXT and PLAIN or SCRAM: docs/systems/kafka.md"
 
 
@@ -81,7 +77,7 @@ async def inspect_kafka(site: Site, options: Mapping[str, Any], workload_options
         trouble=trouble,
         faults=DEFAULT_FAULTS,
         warnings=tuple(list_replication_gaps(brokers)),
-        hidden=OPEN_QUESTIONS if topics else (),
+        hidden=tuple(_list_open_questions(first.configs, bool(topics))),
         unsafe=unsafe,
         way_out=way_out,
         safe_on_copy=bool(unsafe),
@@ -151,6 +147,14 @@ async def _inspect_broker(access: Access) -> Broker:
                 problem, NOTHING_TOUCHED, "grant that user DescribeConfigs on the cluster, or add it to super.users"
             ) from error
         raise await diagnose_no_answer(access, access.node.port("client", CLIENT_PORT), error) from error
+
+
+def _list_open_questions(configs: Properties, has_topics: bool) -> Iterator[str]:
+    if has_topics:
+        yield "whether your producers use acks=all; if not, a failover can lose their latest records"
+        yield "whether a consumer or MirrorMaker subscribes to a pattern that matches the run's topics"
+    if _uses_zookeeper(configs):
+        yield "whether the brokers have a restart policy; if this run is killed while one is down, that one may need a second start"
 
 
 def _find_trouble(brokers: Sequence[Broker]) -> str:
