@@ -110,7 +110,7 @@ class Probe:
         for container in self._containers:
             try:
                 with self._connect(container) as session:
-                    if session.takes_writes():
+                    if session.takes_writes() and self._is_announced(container):
                         items = session.read()
                         session.remove()
             except Exception as error:

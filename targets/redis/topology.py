@@ -18,6 +18,7 @@ from splitbrain.targets.redis.connection import RedisConnection
 
 PORT, SENTINEL_PORT = 6379, 26379
 KEY_PREFIX = "splitbrain:"  # of every key that a run writes
+USES_SENTINELS = "uses_sentinels"  # in a client's session
 ROLE_TIMEOUT_S = 0.5  # short, because paused or isolated nodes do not answer
 OTHER_PRODUCTS = ("Valkey", "Dragonfly", "Garnet", "Kvrocks", "Redict")  # INFO has NAME_version, beside a redis_version that they imitate
 
@@ -97,19 +98,24 @@ async def locate_primary(access: Access) -> Node:
     """Return the node for a client's writes. Raise Definite if no single primary is found.
 
     Sentinels are asked first, starting with the one on the client's own node. If they name no known node, it is the node that claims to be
-    primary.
+    primary. A client that has used Sentinels cannot connect while none answers, like an application's, so that time counts as an outage.
     """
+    session = access.session if access.session is not None else {}
     site, options = access.site, access.options
     sentinels = sentinel_nodes(site, options)
     # The clients of each node begin with another Sentinel: one that is cut off with the old primary must not keep them all there.
     first = access.node.index % max(1, len(sentinels))
     for node in sorted([*sentinels[first:], *sentinels[:first]], key=lambda each: each.name != access.node.name):
         if (watched := await read_monitored_primary(site, options, node)) is not None:
+            session[USES_SENTINELS] = True
             host = watched["ip"]
             matches = [each for each in serving_nodes(site) if host in node_aliases(each, site)]
             if len(matches) == 1:
                 return matches[0]
             break
+    else:
+        if sentinels and session.get(USES_SENTINELS):
+            raise Definite("not sent: no Sentinel answers")
     primaries = await require_primaries(find_primaries(site, options), "not sent: ")
     if len(primaries) > 1:
         raise Definite(f"not sent: {len(primaries)} nodes claim to be the primary")
