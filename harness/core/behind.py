@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+PROBE_KEY = "probe"  # follows the run's prefix in what is written directly to the database
 DATABASE_OPTION, OPTION_PREFIX = "database", "database."
 AUTO, NONE = "auto", "none"
 SHARED_OPTIONS = ("T", "ready_timeout")

@@ -12,7 +12,7 @@ import itertools
 from typing import Any
 
 from splitbrain.harness.clusters.attached.run_data import data_prefix
-from splitbrain.harness.core.behind import PROBE_CONNECTIONS, PROBED_EVENT
+from splitbrain.harness.core.behind import PROBE_CONNECTIONS, PROBE_KEY, PROBED_EVENT
 from splitbrain.harness.core.errors import summarize_error
 from splitbrain.harness.core.node_roles import list_serving_nodes
 from splitbrain.harness.core.protocols.capabilities import Register, Set, client_of, is_blocking, missing
@@ -42,7 +42,7 @@ class DatabaseProbe:
         self._idle_client: Any = None
         self._batch: list[tuple[int, int, bool]] = []
         self._serving_since = self._served_at = 0
-        self._name = f"{data_prefix(database.cluster.run_id)}probe"
+        self._name = f"{data_prefix(database.cluster.run_id)}{PROBE_KEY}"
         self._is_due = asyncio.Event()
         self.writes: list[ProbeWrite] = []
 

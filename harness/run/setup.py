@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.check.accepted_loss import WORKLOAD_HINT, CountsLosses
 from splitbrain.harness.core import defaults
+from splitbrain.harness.core.behind import PROBE_KEY
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.hazards import Hazards, assume_worst
 from splitbrain.harness.core.node_roles import expects_controllers
@@ -232,6 +233,7 @@ def set_up(plan: Plan, sweep: SweepSettings | None = None) -> Setup:
     setup = Setup(plan, target, workload, options, load_cluster_class(plan.cluster), nodes)
     if has_database(plan):
         setup = setup._replace(target=make_database(plan), application=target)
+        setup.target.planned_load = PlannedLoad("set", {}, [PROBE_KEY])  # the probe writes to it directly
     plan.promised = setup.get_promised_model()  # recomputed: the plan may come from a run with other options
     _check_steps(setup)
     effects = _resolve_crash_effects(setup, sweep) if plan.crash or sweep else check_faults(setup)

@@ -29,7 +29,7 @@ from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, diagnose_no_ans
 QUERY_TIMEOUT_S = 5.0
 KRAFT_SESSION_MS, ZOOKEEPER_SESSION_MS = 9000, 18000  # Kafka's defaults
 ELECTION_S = 2.0  # after a broker's session has expired
-RUN_TOPIC = re.compile(r"[0-9a-f]{6}-(log\d+|set)")
+RUN_TOPIC = re.compile(r"[0-9a-f]{6}-(log\d+|set|probe)")
 LISTENER_HINT = "add a listener on all addresses, with PLAINTEXT, or with SASL_PLAINTEXT and PLAIN or SCRAM: docs/systems/kafka.md"
 
 
