@@ -34,8 +34,8 @@ REFUSED_BEFORE_APPEND = frozenset(
 )
 
 
-class BrokerError(Exception):
-    """An error code in a broker's answer. `name` is Kafka's name for it."""
+class BrokerError(Indefinite):
+    """An error code in a broker's answer, which alone does not prove that nothing happened. `name` is Kafka's name for it."""
 
     def __init__(self, code: int, detail: str | None = None) -> None:
         self.code = code
@@ -43,7 +43,7 @@ class BrokerError(Exception):
         super().__init__(f"{self.name}: {detail}" if detail else self.name)
 
 
-REQUEST_ERRORS = (BrokerError, Definite, Indefinite, AccessError, TimeoutError)
+REQUEST_ERRORS = (Definite, Indefinite, AccessError, TimeoutError)
 
 
 def name_error(code: int) -> str:
@@ -73,7 +73,7 @@ async def fail_definitely(timeout_s: float | None) -> AsyncIterator[None]:
             yield
     except TimeoutError as error:
         raise Definite("timed out") from error
-    except (BrokerError, Indefinite, AccessError) as error:
+    except (Indefinite, AccessError) as error:
         raise Definite(str(error)) from error
 
 
@@ -85,7 +85,7 @@ async def retry(attempt: Callable[[], Awaitable[T]], patience_s: float, only: Co
     while True:
         try:
             return await attempt()
-        except (BrokerError, Definite, Indefinite) as error:
+        except (Definite, Indefinite) as error:
             may_pass = only is None or (isinstance(error, BrokerError) and error.name in only)
             if not may_pass or clock() + pause_s >= deadline:
                 raise

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
@@ -34,7 +35,7 @@ def encode_batch(value: Any, producer: Producer | None = None, sequence: int = 0
         transaction = {"transactional": True, "producer_id": producer.id, "producer_epoch": producer.epoch, "base_sequence": sequence}
     encoded = json.dumps(value).encode()
     batch = MemoryRecordsBuilder(magic=2, compression_type=0, batch_size=0, **transaction)  # the first record always fits
-    batch.append(timestamp=None, key=encoded, value=encoded)
+    batch.append(timestamp=int(time.time() * 1000), key=encoded, value=encoded)
     batch.close()
     return bytes(batch.buffer())
 

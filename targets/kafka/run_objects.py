@@ -105,6 +105,8 @@ async def remove_run_objects(access: Access, prefix: str) -> int:
     assert prefix.removesuffix("-"), "an empty prefix would match the owner's topics"
     async with _connect_brokers(access) as brokers:
         metadata = await read_metadata(await brokers.connect_own(), None)
+        if not metadata.brokers:  # in ZooKeeper mode, a restarted broker answers before the controller has told it of any topic
+            raise Definite("the broker has not joined its cluster")
         topics = [name for name in metadata.topics if name.startswith(prefix)]
         if topics:
             for result in (await _ask_controller(brokers, DeleteTopicsRequest(topic_names=topics))).responses:

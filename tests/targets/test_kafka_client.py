@@ -3,6 +3,7 @@
 import asyncio
 import ctypes
 import socket
+from unittest.mock import AsyncMock
 
 import pytest
 from kafka.protocol import admin, consumer, metadata, producer, sasl
@@ -12,9 +13,12 @@ from kafka.protocol.producer import AddPartitionsToTxnRequest, EndTxnRequest, In
 from splitbrain.harness.core.errors import AccessError, Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.capabilities import Result
 from splitbrain.harness.core.protocols.target import PlannedLoad
+from splitbrain.targets.kafka import Kafka
+from splitbrain.targets.kafka.admin import Metadata
 from splitbrain.targets.kafka.connection import VERSIONS, Connection
+from splitbrain.targets.kafka.errors import BrokerError
 from splitbrain.targets.kafka.records import decode_batches, encode_batch
-from splitbrain.targets.kafka.run_objects import list_run_topics, prepare_clients
+from splitbrain.targets.kafka.run_objects import list_run_topics, prepare_clients, remove_run_objects
 from splitbrain.workloads.final_polls import FINAL
 from tests.targets.kafka_mock import DISCONNECT, RUN_ID, TOPICS, A, B, run_mock_cluster
 
@@ -277,3 +281,14 @@ async def test_loads_that_kafka_cannot_take_are_refused(mock):
     access = mock.site.accesses(60)[0]._replace(options={"acks": "1"})
     with pytest.raises(UsageError, match="acks=all"):
         await prepare_clients(access, PlannedLoad("log", {"txn": True}, ["log0"]))
+
+
+async def test_a_broker_that_knows_nothing_yet_does_not_report_a_run_as_removed(mock, monkeypatch):
+    monkeypatch.setattr("splitbrain.targets.kafka.run_objects.read_metadata", AsyncMock(return_value=Metadata("", -1, (), {})))
+    with pytest.raises(Definite):
+        await remove_run_objects(mock.site.accesses(60)[0], f"{RUN_ID}-")
+
+
+async def test_the_next_broker_removes_a_run_after_an_error_code(mock, monkeypatch):
+    monkeypatch.setattr(Kafka, "remove_run", AsyncMock(side_effect=[BrokerError(TIMED_OUT), 3]))
+    assert await Kafka(mock.site.options).tidy(mock.site, f"{RUN_ID}-") == 3
