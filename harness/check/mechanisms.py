@@ -145,9 +145,11 @@ def blame_lone_primary(write: Write, evidence: Evidence) -> set[str]:
 
 def blame_lone_copy(write: Write, evidence: Evidence) -> set[str]:
     """Fit a write that was acknowledged while one node was apart from all others, and that a failover or a power cut took from it."""
-    active = [fault for fault in evidence.faults if fault.certain[0] <= write.ack.time <= _get_end(fault)]
+    active = [fault for fault in evidence.faults if fault.certain[0] <= write.call.time and write.ack.time <= _get_end(fault)]
     losers = blame_failover(write, evidence) | blame_power_cut(write, evidence)
-    return {node for node in losers if evidence.serving - {node} <= find_separated({node}, active)}
+    primaries = set(list_primaries_at(evidence.terms, write.ack.time))
+    alone = {node for node in losers if evidence.serving - {node} <= find_separated({node}, active)}
+    return {node for node in alone if primaries <= {node}}  # otherwise the other side may have acknowledged it
 
 
 def find_separated(nodes: Collection[str], faults: Sequence[FaultInterval]) -> set[str]:

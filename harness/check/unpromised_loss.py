@@ -18,14 +18,15 @@ from splitbrain.harness.check.budget import Job, run_jobs
 from splitbrain.harness.check.case import Case, CheckRequest
 from splitbrain.harness.check.causes import get_effect, read_run_faults
 from splitbrain.harness.check.intervals import FaultInterval
-from splitbrain.harness.check.mechanisms import LOSS_RULES, POWER_EFFECT, Evidence, find_separated, is_last_before
-from splitbrain.harness.check.protocol import Checker
+from splitbrain.harness.check.mechanisms import LOSS_RULES, POWER_EFFECT, Evidence, blame_lone_copy, find_separated, is_last_before
+from splitbrain.harness.check.protocol import CheckContext, Checker
 from splitbrain.harness.check.windows import list_suspects
 from splitbrain.harness.check.write_fates import Write, find_fates
 from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, LOSS_UNPROMISED
 from splitbrain.harness.core.fixes import RISKS_EVENT, RecordedRisks, UnsyncedReplicas
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Reason, Verdict
+from splitbrain.harness.history.history import History
 
 HINT = "leave out power cuts with --nemesis default,-power, or have the servers sync each write"
 STATEFUL_OPS = ("txn", "subscribe")  # the system keeps their state in other logs, which a power cut shortens independently
@@ -46,6 +47,7 @@ def excuse_power_loss(
 class _PowerCuts:
     """A run's power cuts, and the lost writes that they explain.
 
+    every  all of them
     total  those after which no replica had power
     lone   those that spared only replicas which were down, cut off or catching up
     """
@@ -56,10 +58,11 @@ class _PowerCuts:
         self._evidence = Evidence(faults, find_fates(case.history, events, verdict.at_end), events, replicas)
         self._mechanisms = {mechanism for found in recorded.found for mechanism in found.risk.mechanisms}
         self.lost = self._evidence.fates.lost
+        self.every = [crash for crash in self._evidence.crashes if get_effect(crash) == POWER_EFFECT]
         self.total: list[FaultInterval] = []
         self.lone: list[FaultInterval] = []
         suspects = list_suspects(faults, events)
-        for cut in (crash for crash in self._evidence.crashes if get_effect(crash) == POWER_EFFECT):
+        for cut in self.every:
             struck = self._evidence.struck[cut.invoked]
             if "max_loss_s" in cut.value or not struck:
                 continue
@@ -87,6 +90,13 @@ class _PowerCuts:
         others = (self._mechanisms & LOSS_RULES.keys()) - {"power-cut"}
         return any(LOSS_RULES[mechanism](write, self._evidence) for mechanism in others)
 
+    def may_hide_lone_loss(self) -> bool:
+        """Return whether the settings let a leader acknowledge alone, and one lost power with such writes before all replicas did."""
+        if "lone-copy" not in self._mechanisms:
+            return False
+        at_risk = (write for write in self.lost if any(is_last_before(write, cut, self._evidence.fates) for cut in self.lone))
+        return any(blame_lone_copy(write, self._evidence) for write in at_risk)
+
     def may_hide_failover_loss(self) -> bool:
         """Return whether the settings let a failover lose writes, and a cut has erased those of an earlier failover."""
         if "failover" not in self._mechanisms:
@@ -112,8 +122,19 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, event: Mapping[str, o
     unsynced = recorded.unsynced
     assert unsynced is not None
     cuts = _PowerCuts(case, verdict, recorded, unsynced.nodes)
+    judged = _judge_losses(case, checker, verdict, cuts, unsynced)
+    may_lose_state = unsynced.unreplicated_state and cuts.every
+    if judged.valid is False and may_lose_state and not _has_violation_before(case, checker, verdict, cuts.every):
+        found = ", ".join(verdict.broken or verdict.counts)
+        headline = f"{unsynced.unreplicated_state} has one replica, so any power cut may lose it, which could explain {found}"
+        return _withhold(verdict, Reason(UNDECIDED, headline, hint=HINT))
+    return judged
+
+
+def _judge_losses(case: Case, checker: Checker, verdict: Verdict, cuts: _PowerCuts, unsynced: UnsyncedReplicas) -> Verdict:
+    """Excuse, uphold or withhold the verdict, by what the cuts may have taken from the run's own logs."""
     all_cuts = [*cuts.total, *cuts.lone]
-    if not all_cuts or _has_violation_before(verdict, all_cuts):
+    if not all_cuts or _has_violation_before(case, checker, verdict, all_cuts):
         return verdict
     if case.context.unfinished:
         return _withhold(verdict, Reason(UNDECIDED, "a power cut may explain what was found, but only final reads can show that"))
@@ -141,6 +162,8 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, event: Mapping[str, o
     )
     if cuts.may_hide_failover_loss():
         return _withhold(verdict, Reason(UNDECIDED, "a power cut erased writes that an earlier failover may have lost", statement, HINT))
+    if cuts.may_hide_lone_loss():
+        return _withhold(verdict, Reason(UNDECIDED, "a power cut erased writes that a lone leader may have lost earlier", statement, HINT))
     if doubt := doubt_count(verdict):
         return _withhold(verdict, doubt)
     excused = replace(verdict, valid=rest.valid, broken=[], anomalies=[replace(anomaly, allowed=True) for anomaly in verdict.anomalies])
@@ -149,11 +172,16 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, event: Mapping[str, o
     return excused
 
 
-def _has_violation_before(verdict: Verdict, cuts: Sequence[FaultInterval]) -> bool:
+def _has_violation_before(case: Case, checker: Checker, verdict: Verdict, cuts: Sequence[FaultInterval]) -> bool:
     """A lost write does not count, since its operations need not include the read that missed it."""
     first_cut = min(cut.invoked for cut in cuts)
     violations = [anomaly for anomaly in verdict.anomalies if not anomaly.allowed and anomaly.type not in ("lost-write", "unseen")]
-    return any(anomaly.ops and max(anomaly.ops) < first_cut for anomaly in violations)
+    early_types = {anomaly.type for anomaly in violations if anomaly.ops and max(anomaly.ops) < first_cut}
+    if not early_types:
+        return False
+    # The time before the cut must show it alone: a record that later takes a lost commit marker's offset makes a poll look like a skip.
+    before = History(list(case.history.ops)[:first_cut], case.history.header)
+    return not early_types.isdisjoint(checker.check(before, CheckContext(expected=case.context.expected)).counts)
 
 
 def _state_loss(count: int, unsynced: UnsyncedReplicas, occasion: str) -> str:

@@ -57,10 +57,14 @@ class FoundRisk(msgspec.Struct):
 
 
 class UnsyncedReplicas(msgspec.Struct):
-    """The nodes with a run's data, in a system that may lose writes if all of them lose power. `says` is why it may, as a clause."""
+    """The nodes with a run's data, in a system that may lose writes if all of them lose power. `says` is why it may, as a clause.
+
+    `unreplicated_state` names what the run's writes also depend on, if only one node has that.
+    """
 
     nodes: list[str]
     says: str
+    unreplicated_state: str = ""
 
 
 class RecordedRisks(msgspec.Struct):
