@@ -89,8 +89,12 @@ def rank_client_listeners(properties: Properties, jaas_file: str, env: Mapping[s
 
 
 def _is_super_user(login: Login | None, properties: Properties) -> bool:
-    user = login.user if login else "ANONYMOUS"
-    return f"User:{user}" in map(str.strip, properties.get("super.users", "").split(";"))
+    return is_listed_user(login.user if login else "", properties.get("super.users", ""))
+
+
+def is_listed_user(user: str, principals: str) -> bool:
+    """Return whether a setting such as super.users has this user. "" is a client without a login."""
+    return f"User:{user or 'ANONYMOUS'}" in map(str.strip, principals.split(";"))
 
 
 def _find_login(listener: Listener, properties: Properties, jaas_file: str, env: Mapping[str, str]) -> Login | None:

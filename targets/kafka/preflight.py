@@ -22,6 +22,7 @@ from splitbrain.targets.kafka.connection import connect
 from splitbrain.targets.kafka.detect import BROKER, CONTROLLER, OBSTACLE, SASL_LISTENER, ZOOKEEPER, get_role, get_setting
 from splitbrain.targets.kafka.errors import REQUEST_ERRORS, BrokerError
 from splitbrain.targets.kafka.fixes import allows_unclean_election
+from splitbrain.targets.kafka.listeners import is_listed_user
 from splitbrain.targets.kafka.options import CLIENT_PORT
 from splitbrain.targets.kafka.properties import Properties, split_list
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, diagnose_no_answer, login_hint
@@ -42,10 +43,9 @@ class InternalTopic(NamedTuple):
     option: str
 
 
-INTERNAL_TOPICS = (
-    InternalTopic("__consumer_offsets", "offsets.topic.replication.factor", "consumer groups", "subscribe"),
-    InternalTopic("__transaction_state", "transaction.state.log.replication.factor", "transactions", "txn"),
-)
+GROUP_OFFSETS = InternalTopic("__consumer_offsets", "offsets.topic.replication.factor", "consumer groups", "subscribe")
+TRANSACTION_STATE = InternalTopic("__transaction_state", "transaction.state.log.replication.factor", "transactions", "txn")
+INTERNAL_TOPICS = (GROUP_OFFSETS, TRANSACTION_STATE)
 
 
 class Broker(NamedTuple):
@@ -73,7 +73,7 @@ async def inspect_kafka(site: Site, options: Mapping[str, Any], workload_options
         roles={controller.name: _describe_active(controller)} if controller else {},
         failover_s=_estimate_failover(site, first.configs),
         holds=format_count(len(topics), "topic") if topics else "",
-        endangered_by=await _find_hazards(first, topics),
+        endangered_by=_assume_unseen_topics(first) | await _find_hazards(brokers, topics),
         trouble=trouble,
         faults=DEFAULT_FAULTS,
         warnings=tuple(list_replication_gaps(brokers)),
@@ -126,6 +126,15 @@ def list_replication_gaps(brokers: Sequence[Broker]) -> Iterator[str]:
         yield f"the run's topics are on the first {topology.MAX_REPLICAS} of {len(brokers)} brokers"
 
 
+def name_unreplicated_state(brokers: Sequence[Broker], workload_options: Mapping[str, Any]) -> str:
+    """Return the internal topic that decides the load's transactions, if only one of several brokers has each of them; else ""."""
+    if len(brokers) == 1 or not workload_options.get(TRANSACTION_STATE.option):
+        return ""
+    count = _count_replicas(brokers[0].metadata).get(TRANSACTION_STATE.name)
+    will_have_one = count is None and any(broker.configs.get(TRANSACTION_STATE.setting) == "1" for broker in brokers)
+    return TRANSACTION_STATE.name if count == 1 or will_have_one else ""
+
+
 def _check_listener(node: Node, options: Mapping[str, Any]) -> None:
     name = display_name(node)
     if obstacle := get_setting(node, OBSTACLE):
@@ -170,7 +179,16 @@ def _count_replicas(metadata: Metadata) -> dict[str, int]:
     return {name: min((len(partition.replicas) for partition in topic.partitions), default=0) for name, topic in topics.items()}
 
 
-async def _find_hazards(broker: Broker, replicas: Mapping[str, int]) -> dict[str, str]:
+def _assume_unseen_topics(broker: Broker) -> dict[str, str]:
+    """Return the hazards to topics that access rules may hide. Kafka omits those from its metadata without an error."""
+    user = broker.access.options["user"]
+    if not broker.configs.get("authorizer.class.name") or is_listed_user(user, get_setting(broker.access.node, "super.users")):
+        return {}
+    harm = f"{user or 'ANONYMOUS'} is not in super.users, so access rules may hide topics with one replica or unclean elections"
+    return dict.fromkeys((Consequence.DROPS_UNSYNCED, *FAILOVER_CAUSES), harm)
+
+
+async def _find_hazards(brokers: Sequence[Broker], replicas: Mapping[str, int]) -> dict[str, str]:
     """Return consequence -> what it could destroy. A killed broker loses nothing itself, since its records are in the page cache."""
     if not replicas:
         return {}
@@ -178,8 +196,10 @@ async def _find_hazards(broker: Broker, replicas: Mapping[str, int]) -> dict[str
     if single := [name for name, count in replicas.items() if count == 1]:
         harm = f"no other broker has the records of {format_name_list(single)}"
         hazards |= dict.fromkeys((Consequence.DROPS_UNSYNCED, Consequence.DAMAGES_FILES, Consequence.REPLACES_NODE), harm)
-    if harm := await _explain_failover_harm(broker.access, [name for name, count in replicas.items() if count > 1]):
-        hazards |= dict.fromkeys(FAILOVER_CAUSES, harm)
+    replicated = [name for name, count in replicas.items() if count > 1]
+    for broker in brokers:  # in ZooKeeper mode, any of them may become the controller, and elect by its own default
+        if harm := await _explain_failover_harm(broker.access, replicated):
+            hazards |= dict.fromkeys(FAILOVER_CAUSES, harm)
     return hazards
 
 

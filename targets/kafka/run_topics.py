@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from splitbrain.harness.core.errors import Definite, SetupError
 from splitbrain.harness.core.fixes import Risk, UnsyncedReplicas
 from splitbrain.harness.core.protocols.target import Access, Leaders, PlannedLoad, Site
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -32,7 +33,10 @@ class RunTopics:
     async def create(self, site: Site, options: Mapping[str, Any], load: PlannedLoad) -> None:
         """Create the load's topics, and read which settings the brokers give them."""
         topics = run_objects.list_run_topics(load, site.run_id)
-        brokers = await preflight.inspect_brokers(site, options)
+        try:
+            brokers = await preflight.inspect_brokers(site, options)
+        except SetupError as error:  # that would end the run, although a broker may only be slow
+            raise Definite(error.seen) from error
         self.caveats = list(preflight.list_replication_gaps(brokers))
         if not topics:
             return
@@ -49,7 +53,8 @@ class RunTopics:
         if len(replicas) > 1 and options["acks"] == "1":
             self.client_risks = [fixes.LEADER_ACKS]
         if any(fixes.NO_FLUSH in self.server_risks[node.name] for node in replicas):
-            self.unsynced = UnsyncedReplicas([node.name for node in replicas], DURABILITY)
+            state = preflight.name_unreplicated_state(brokers, load.options)
+            self.unsynced = UnsyncedReplicas([node.name for node in replicas], DURABILITY, state)
 
     async def check_node(self, access: Access) -> str | None:
         """Return None if the node has joined the cluster and caught up, else the reason."""
