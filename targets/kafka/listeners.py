@@ -73,14 +73,17 @@ def rank_client_listeners(properties: Properties, jaas_file: str, env: Mapping[s
     reserved = list_controller_listeners(properties)
     between_brokers = properties.get("inter.broker.listener.name") or properties.get("security.inter.broker.protocol", PLAINTEXT)
     has_acls = "authorizer.class.name" in properties
+    is_open = not has_acls or _is_super_user(None, properties) or properties.get("allow.everyone.if.no.acl.found") == "true"
+    preferred = PLAINTEXT if is_open else SASL  # the user can supply a login that the container lacks
 
     def rank(choice: tuple[Listener, Login | None]) -> tuple[bool, ...]:
         listener, login = choice
         return (
             bool(listener.explain_obstacle()),
-            listener.protocol == SASL and login is None,
+            is_open and listener.protocol == SASL and login is None,
             has_acls and not _is_super_user(login, properties),
-            listener.protocol != PLAINTEXT,
+            listener.protocol != preferred,
+            login is None,
             listener.name != between_brokers.upper(),  # only this one is certain to exist on every broker
         )
 

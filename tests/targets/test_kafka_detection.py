@@ -38,6 +38,8 @@ def make_container(properties="", jaas="", argv=SERVER, name="kafka", **env):
         ("listeners=SSL://:1,C://:2,OUT://:3\ninter.broker.listener.name=SSL", 3),
         (f"{INLINE}listeners=S://:9095,OUT://:2\ninter.broker.listener.name=S", 2),
         (f"{INLINE}listeners=S://:9095,PLAINTEXT://:2\nauthorizer.class.name=A\nsuper.users=User:admin", 9095),
+        (f"{SCRAM}listeners=S://:9095,PLAINTEXT://:2\nauthorizer.class.name=A", 9095),
+        (f"{SCRAM}listeners=S://:9095,PLAINTEXT://:2\nauthorizer.class.name=A\nsuper.users=User:ANONYMOUS", 2),
     ],
 )
 def test_the_servers_file_decides_the_listener(properties, port):
