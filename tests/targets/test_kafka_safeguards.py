@@ -17,6 +17,7 @@ from splitbrain.targets.kafka import Kafka, admin, preflight, run_objects, run_t
 from splitbrain.targets.kafka.admin import Metadata, Partition, Topic
 from splitbrain.targets.kafka.detect import UNCLEAN_ELECTION
 from splitbrain.targets.kafka.errors import BrokerError
+from tests.targets.kafka_mock import RUN_ID, TOPICS, run_mock_cluster
 
 REPLICATED = Topic("", False, (Partition(0, 1, 0, (1, 2, 3), (1, 2, 3)),))
 TOPIC_DENIED = 29
@@ -122,3 +123,14 @@ async def test_the_verdict_learns_that_transactions_depend_on_one_broker(brokers
     target.planned_load = PlannedLoad("log", {"txn": txn}, ["log0"])
     await target.set_up(site)
     assert target.find_unsynced_replicas(site).unreplicated_state == state
+
+
+async def test_only_topics_with_the_runs_prefix_are_deleted(monkeypatch):
+    controller = AsyncMock()
+    monkeypatch.setattr(run_objects, "_ask_controller", controller)
+    monkeypatch.setattr(run_objects, "list_groups", AsyncMock(return_value=["billing"]))
+    async with run_mock_cluster() as mock:
+        for name in ("orders", f"mirror.{TOPICS[0]}", f"{RUN_ID}0-set"):
+            mock.call("topic_create", name, 1, 3)
+        assert await run_objects.remove_run_objects(mock.site.accesses(60)[0], f"{RUN_ID}-") == len(TOPICS)
+    assert sorted(controller.call_args.args[1].topic_names) == TOPICS
