@@ -113,7 +113,7 @@ class Kafka(Database):
         return await self._topics.explain_lag(access)
 
     async def primaries(self, site: Site) -> Leaders:
-        """Return the brokers that claim to lead each of the run's topics."""
+        """Return the brokers that claim to lead the run's topics."""
         return await self._topics.find_leaders(site, self.opt)
 
     async def version(self, access: Access) -> str:

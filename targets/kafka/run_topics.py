@@ -71,8 +71,7 @@ class RunTopics:
         return topology.explain_lag(await topology.fetch_metadata(access, self._names))
 
     async def find_leaders(self, site: Site, options: Mapping[str, Any]) -> Leaders:
-        """Return the brokers that claim to lead the only topic, or each of several."""
-        leaders = await topology.find_leaders(site, options, self._names)
-        if len(self._names) == 1:
-            return leaders[self._names[0]]
-        return {topic.removeprefix(f"{site.run_id}-"): nodes for topic, nodes in leaders.items()}
+        """Return the brokers that claim to lead the first topic. The others have the same replicas, in the same order of preference."""
+        if not self._names:
+            return []
+        return await topology.find_leaders(site, options, self._names[0])

@@ -65,15 +65,15 @@ async def fetch_metadata(access: Access, topics: Sequence[str] | None) -> Metada
         return await read_metadata(connection, topics)
 
 
-async def find_leaders(site: Site, options: Mapping[str, Any], topics: Sequence[str]) -> dict[str, list[str]]:
-    """Return topic -> the brokers that claim to lead its first partition. An isolated leader does so until it is reconnected."""
+async def find_leaders(site: Site, options: Mapping[str, Any], topic: str) -> list[str]:
+    """Return the brokers that claim to lead a topic of one partition. An isolated leader does so until it is reconnected."""
 
-    async def list_led_topics(access: Access) -> list[str]:
-        own_id, metadata = await identify_broker(access), await fetch_metadata(access, topics)
-        return [name for name, topic in metadata.topics.items() if topic.partitions and topic.partitions[0].leader == own_id]
+    async def claims_to_lead(access: Access) -> bool:
+        own_id, metadata = await identify_broker(access), await fetch_metadata(access, [topic])
+        return any(partition.leader == own_id for partition in metadata.topics[topic].partitions)
 
-    claims = await ask_roles(list_brokers(site), site, options, ROLE_TIMEOUT_S, list_led_topics)
-    return {topic: [node for node, led in claims.items() if topic in led] for topic in topics}
+    claims = await ask_roles(list_brokers(site), site, options, ROLE_TIMEOUT_S, claims_to_lead)
+    return [node for node, is_leader in claims.items() if is_leader]
 
 
 def explain_lag(metadata: Metadata, broker_id: int | None = None) -> str | None:
