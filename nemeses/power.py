@@ -7,6 +7,8 @@ Kinds         unsynced = "lost": only what was synced stays; with journal = "wri
               "torn": the part before a sector or block boundary; "reordered": some sectors or blocks, but not an earlier one; "kept": all;
               "journal": nothing; "metadata": nothing, even if the file was renamed over another. `seed` selects the parts (0: from the
               run's seed). `for`: how long the node stays down. Several nodes are all frozen first, then lose power at the same moment.
+              With `hold_syncs`, each thread that begins a sync is held, and the power fails that long after the first (without one, after a
+              second). That uses ptrace, and only on nodes that the run starts locally or in Docker.
 Mechanism     the data is on a file system of the node's own (ext4 on a loop device) from the run's start; with
               noauto_da_alloc if the schedule has "metadata". All processes are stopped; FS_IOC_SHUTDOWN on each disk; SIGKILL; the disk is
               mounted again, which replays its journal; the parts that survive are written back; the node starts when the fault ends. The
@@ -15,12 +17,14 @@ Proof         the ioctl's result; a write after it fails with EIO; the journal h
               which file system allows that. Exercised: the node had been running, and stayed down.
 Undone by     heal and the run's end start the node. Lost data stays lost.
 Cannot reach  what is older than 40 s (5 s for directory operations) or was written with O_DIRECT; a real disk's caches; partly
-              written sectors; directory operations out of order; a write acknowledged during its fsync (a running fsync completes).
+              written sectors; directory operations out of order; without `hold_syncs`, a write acknowledged during its fsync (a running
+              fsync completes). Syncs through io_uring or asynchronous I/O are not held.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from random import Random
 from typing import Any, ClassVar
 
@@ -33,6 +37,7 @@ from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.schedule.random_values import alternatives
 from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
+from splitbrain.nemeses.shared.stalls import STALL_BOUNDS_S, crash_stalled
 
 MAX_SEED = (1 << 31) - 1
 
@@ -49,6 +54,7 @@ class Power(Fault):
         "journal": Option("lost", "whether the file system's journal survives", ("lost", "written")),
         "unsynced": Option("lost", "what becomes of unsynced data", ("lost", "torn", "reordered", "metadata", "journal", "data", "kept")),
         "seed": Option(0, "selects the parts that survive; 0 uses the run's seed", bounds=(0, MAX_SEED)),
+        "hold_syncs": Option(None, "how long the nodes' syncs hang before the cut", bounds=STALL_BOUNDS_S, is_time=True),
     }
 
     def needs(self, params: Mapping[str, Any]) -> list[str]:
@@ -65,7 +71,8 @@ class Power(Fault):
         if request["unsynced"] not in ("lost", "data"):
             request |= {name: params[name] for name in ("part", "writes", "focus") if name in params}  # a sweep names the state
             request |= {"journal": "written", "seed": params.get("seed") or view.rng.randint(1, MAX_SEED)}
-        evidence = await plane.disk(token, targets, power=request)
+        cut = partial(plane.disk, token, targets, power=request)
+        evidence = await crash_stalled(plane, token, targets, view, "syncs", params.get("hold_syncs") or 0, cut)
         for report in evidence.get("nodes", {}).values():
             if "state" in report:
                 report["state"] |= describe_state(report["state"])

@@ -244,6 +244,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     from splitbrain.harness.check.behind import explain_application
     from splitbrain.harness.check.fixes import select_fixes
     from splitbrain.harness.check.known_findings import match_known_finding, summarize_settings
+    from splitbrain.harness.check.intervals import fault_intervals
     from splitbrain.harness.check.unreached import list_unreached
     from splitbrain.harness.store.plan import read_plan
 
@@ -300,7 +301,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     if results.valid is True and context.unfinished and (folder / ERROR_FILE).exists():  # a full disk, or a mistake in a user's file
         mark_cut_short(results, results.cut_short)
     with _note_if_fails("the list of what was not reached", results.incomplete):
-        results.unreached = list_unreached(results, context.events, folder / "logs")
+        results.unreached = list_unreached(results, context.events, folder / "logs", fault_intervals(case.history))
     with _note_if_fails("the search for SQL statements", results.incomplete):
         annotate_statements(case.history, context.events, results)
 

@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.check.fault_words import MAX_NAMED_NODES, PARTICIPLES, name_nodes
+from splitbrain.harness.check.stalls import describe_stall
 from splitbrain.harness.clusters.backends.client_names import involves_clients, is_client_group
 from splitbrain.harness.core.op import INFO, OK
 from splitbrain.harness.history.history import Call, History
@@ -141,6 +142,8 @@ def _find_action(fault: FaultInterval, node_count: int) -> tuple[list[str], str]
         return struck, f"moved to {version}"
     if fault.kind == "command":
         return struck, f"given the {_name_kind(fault)}"
+    if fault.kind in PARTICIPLES and (stall := describe_stall(fault.value)):
+        return struck, f"{PARTICIPLES[fault.kind]} {stall}"
     if fault.kind != "partition":
         return struck, PARTICIPLES.get(fault.kind, f"hit by {_name_kind(fault)}")
     if (sides := _find_node_sides(fault.value)) is not None:
@@ -265,10 +268,10 @@ def describe_value(value: Any) -> str:
 
 
 def _describe_point(value: dict[str, Any]) -> str:
-    """Format the crash point at which a fault was injected, or return ""."""
+    """Format the crash point or the stall at which a fault was injected, or return ""."""
     point = value.get("point")
     if not isinstance(point, dict):
-        return ""
+        return describe_stall(value)
     says = str(point.get("says", ""))
     return says.removesuffix(f" on {point.get('node')}") if value.get("nodes") == [point.get("node")] else says
 

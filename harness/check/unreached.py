@@ -9,16 +9,20 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.check.failovers import GROUPS_EVENT, may_hide_failovers
+from splitbrain.harness.check.intervals import FaultInterval
+from splitbrain.harness.check.stalls import get_stalls
 from splitbrain.harness.core.not_leader import LEADER_READS_EVENT
+from splitbrain.harness.core.protocols.fault_backend import NO_STALLS
 from splitbrain.harness.core.reach import REACH_EVENT, SUBJECTS, Reach, Unreached
 from splitbrain.harness.store.logs import RunLogs, ServiceLines
 from splitbrain.harness.store.results import Results
 
 Events = Sequence[Mapping[str, Any]]
 DELETING_OPS = ("remove", "delete")
+STALLED_FAULTS = {"held-syncs": "power", "stalled-thread": "kill"}
 
 
-def list_unreached(results: Results, events: Events, logs: Path) -> list[Unreached]:
+def list_unreached(results: Results, events: Events, logs: Path, intervals: Sequence[FaultInterval] = ()) -> list[Unreached]:
     """Return what the run missed. The list is empty for a run without faults, whose verdict already asks for some."""
     faults = results.coverage.get("faults") or {}
     exercised = {kind for kind, facts in faults.items() if facts["exercised"]}
@@ -26,10 +30,24 @@ def list_unreached(results: Results, events: Events, logs: Path) -> list[Unreach
     if results.valid is not True or not exercised or recorded is None:
         return []
     reach = msgspec.convert(recorded, Reach)
+    _account_for_stalls(reach, intervals)
     missed = reach.steps.keys() - exercised - _find_logged(reach.logs, events, logs) - _find_satisfied(results, events)
     if "snapshot-taken" in missed:  # that step comes first, and may well reach both
         missed.discard("snapshot-installed")
     return [Unreached(code, says, reach.steps[code], is_told=code in faults) for code, says in SUBJECTS.items() if code in missed]
+
+
+def _account_for_stalls(reach: Reach, intervals: Sequence[FaultInterval]) -> None:
+    """Remove the stalls that were reached. For one that was tried in vain, the reason replaces the step."""
+    for code, kind in STALLED_FAULTS.items():
+        crashes = [fault for fault in intervals if fault.kind == kind and fault.exercised]
+        stalls = [(node, stall) for fault in crashes for node, stall in get_stalls(fault.value).items()]
+        is_reached = any(stall["held"] or stall.get("is_needless") for _, stall in stalls)
+        if is_reached or not crashes:  # without any such crash, the verdict names the fault itself
+            reach.steps.pop(code, None)
+        elif stalls:
+            node, stall = stalls[0]
+            reach.steps[code] = stall["why"] if stall["why"] == NO_STALLS else f"on {node}, {stall['why']}"
 
 
 def _find_satisfied(results: Results, events: Events) -> set[str]:

@@ -13,11 +13,14 @@ SUBJECTS = {
     "snapshot-taken": "no snapshot was seen to be taken",
     "snapshot-installed": "no snapshot was seen to be installed",
     "power": "no power cut",
+    "stop": "no clean shutdown",
+    "held-syncs": "no power cut during a sync",
     "membership": "no membership change",
     "maintenance": "no maintenance action",
     "deletes": "no deletes",
     "other-groups": "faults followed the leader of only one group",
     "followers": "followers refuse reads, so their data was not seen",
+    "stalled-thread": "no kill with a stalled thread",
 }
 
 

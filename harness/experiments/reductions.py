@@ -191,7 +191,8 @@ def describe_fault_line(line: Line) -> str:
     selected = ", ".join(_list_selected_nodes(line))
     duration_text = f" for {parse_schedule_time(line['for']):.1f} s" if "for" in line else ""
     when = line.get("when") or f"at {parse_schedule_time(line['at']):.1f} s"
-    return f"{line['fault']}{f' of {selected}' if selected else ''} {when}{duration_text}"
+    stall_text = "".join(f" with {key} = {line[key]}" for key in ("stall", "hold_syncs") if key in line)
+    return f"{line['fault']}{f' of {selected}' if selected else ''} {when}{duration_text}{stall_text}"
 
 
 def list_case_faults(case: ShrinkCase) -> list[str]:

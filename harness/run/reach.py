@@ -36,9 +36,20 @@ def describe_reach(target: Target, plan: Plan, node_count: int, unsupported: Col
             reach.steps[fault] = REINSTALL_STEP
         else:
             reach.steps[fault] = UNSUPPORTED_STEP if fault in unsupported else f"--nemesis {fault}"
+    if plan.has_only_default_faults:  # whoever chooses the faults does not expect these
+        _add_crash_kinds(reach, target, plan)
     if "set" in target.workloads and hasattr(target.client_class(), "remove"):
         reach.steps["deletes"] = "--workload set -w removes=0.2"
     return reach
+
+
+def _add_crash_kinds(reach: Reach, target: Target, plan: Plan) -> None:
+    steps = {}
+    if "process" not in target.unpromised() and "kill" not in plan.admission.unsuitable:
+        steps = {"stop": "--schedule clean-restarts", "stalled-thread": "--schedule repeated-restarts"}
+    if "power" in reach.steps:
+        steps["held-syncs"] = "--schedule unfinished-syncs"
+    reach.steps |= dict.fromkeys(steps, COPY_STEP) if plan.is_borrowed else steps
 
 
 def _is_users_class(target: Target) -> bool:

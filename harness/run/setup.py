@@ -179,6 +179,7 @@ class Setup(NamedTuple):
             known.setdefault("has_controllers", expects_controllers(self.target, nodes))
         if not plan.attach or plan.compose_files:  # a system that somebody needs must not lack a node until its next snapshot
             known["transfers_snapshots"] = transfers_snapshots(self.target)
+        known["is_borrowed"] = plan.is_borrowed
         known.setdefault("hazards", self.hazards)
         return find("schedules", "driver")(request, ScheduleCluster(nodes, is_copy=bool(plan.compose_files), **known))
 

@@ -46,6 +46,7 @@ from .quality.host_bursts import HostBursts
 from .quality.host_shapes import HostLinks, choose_host_links
 from .quality.mechanisms import choose_shapes, reset_mechanism
 from .quality.shapes import Shapes
+from .stalls.stalls import Stalls
 from .undo.ledger import Ledger
 
 if TYPE_CHECKING:
@@ -97,13 +98,14 @@ class Effects:
         self.real_clock = RealClock(ledger)
         self.dns = Dns(ledger)
         self.disks = Disks(ledger, self.pauses)
+        stalls = Stalls()
         cpu = CpuLimit(ledger)
         self.limits = Limits(ledger, [cpu, MemoryHeadroom(ledger), DescriptorLimit(ledger), Scheduling(ledger)])
         # A paused process must not be continued by the signals that throttle its CPU.
         self.pauses.exempt = cpu.throttle.exempt
         self._periodic_errors: dict[str, str] = {}  # fault id -> the first error in its periodic work
         self._renewed_at: dict[str, float] = {}  # id of a fault with a lease -> when the last renewal began
-        self.managers: list[EffectManager] = [self.pauses, self.clocks, self.real_clock, self.limits, self.disks, self.dns]
+        self.managers: list[EffectManager] = [stalls, self.pauses, self.clocks, self.real_clock, self.limits, self.disks, self.dns]
         self.commands: dict[str, Command] = {
             "cut": self._cut,
             "shape": self._shape,
@@ -118,6 +120,7 @@ class Effects:
             "others": lambda request: {"others": describe_interference(ledger.claims, request["nodes"])},
             "offsets": lambda request: measure_offsets(request["nodes"]),
             **self.disks.commands,
+            **stalls.commands,
             "listen": lambda request: self.host_probes.listen(request["addresses"]),
             "speak": lambda request: self.host_probes.send(request["nonce"], request["paths"]),
             "heard": self._collect_probes,

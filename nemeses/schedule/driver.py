@@ -75,8 +75,7 @@ class ScheduleDriver:
     def __init__(self, request: ScheduleRequest, cluster: ScheduleCluster) -> None:
         self.seed, self.time_limit_s, self.nodes = request.seed, request.time_limit_s, cluster.nodes
         nemesis = [name for name in request.nemesis if name not in DEFAULT_MIX_NAMES]
-        own = request.own if request.schedule else ()
-        self.faults = load_faults([*own, *nemesis])
+        self.faults = load_faults([*request.own, *nemesis])
         fault_names = [load_fault_class(name)().name for name in nemesis]  # a name may be a user's file: ./frost.py:Frost
         path = schedule_path(request.schedule) if request.schedule else None
         self.clearance = self._judge(request, cluster, self._find_named_faults(request, nemesis, path))

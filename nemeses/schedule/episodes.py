@@ -30,7 +30,18 @@ from splitbrain.nemeses.schedule.line import Line, ScheduleContext
 from splitbrain.nemeses.schedule.schedule_file import load_schedule, read_lines, schedule_path
 
 EPISODE_KEYS = ("schedule", "group", "requires", "due")
-FEATURES = ("peers", "single-node", "pair", "several-followers", "membership", "maintenance", "controllers", "snapshots", "long-run")
+FEATURES = (
+    "peers",
+    "single-node",
+    "pair",
+    "several-followers",
+    "membership",
+    "maintenance",
+    "controllers",
+    "snapshots",
+    "long-run",
+    "disposable",
+)
 MIN_REPLACEABLE_MEMBERS = 3
 EPISODE_HINT = 'write one [[episode]] for each, with schedule = "isolate-primary"'
 
@@ -65,6 +76,8 @@ def list_features(cluster: ScheduleCluster, limit_s: float = 0.0) -> set[str]:
         features.add("controllers")
     if cluster.transfers_snapshots:
         features.add("snapshots")
+    if not cluster.is_borrowed:
+        features.add("disposable")
     if limit_s >= defaults.ROUND_LIMIT:
         features.add("long-run")
     return features

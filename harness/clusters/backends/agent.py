@@ -33,11 +33,21 @@ from splitbrain.harness.clusters.backends.disks import DiskFaults
 from splitbrain.harness.clusters.backends.kills import KilledNodes, kill_evidence, merge_undo_evidence
 from splitbrain.harness.clusters.backends.link_selection import LINK_EFFECTS, dependent_nodes, select_links, select_networks
 from splitbrain.harness.clusters.backends.node_locks import NodeLocks
+from splitbrain.harness.clusters.backends.stalls import explain_no_stalls, stall_nodes
 from splitbrain.harness.clusters.backends.stopping import StoppingNodes, has_exited
 from splitbrain.harness.clusters.backends.undo import PendingUndo, Undo
 from splitbrain.harness.core.errors import LostError, SplitbrainError, Unsupported
 from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, Say
-from splitbrain.harness.core.protocols.fault_backend import ClockChange, Evidence, HealEvidence, Mechanism, NodeEvidence, Pair, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import (
+    ClockChange,
+    Evidence,
+    HealEvidence,
+    Mechanism,
+    NodeEvidence,
+    NodeStall,
+    Pair,
+    UndoEvidence,
+)
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, Hit
 from splitbrain.harness.core.util.deadlines import scale_limit
 
@@ -62,6 +72,7 @@ class AgentBackend(AgentSession):
         self._injections = 0  # injections in progress
         self._restarted: list[str] = []  # every node that `renew` was told of, in order
         self._skews: set[str] = set()  # the ids of clock faults
+        self._ptrace_lock = asyncio.Lock()
 
     async def cut(self, token: str, pairs: Sequence[Pair]) -> Evidence:
         """Drop packets from the first to the second node of each pair."""
@@ -78,11 +89,26 @@ class AgentBackend(AgentSession):
     async def skew(self, token: str, clocks: Mapping[str, ClockChange]) -> Evidence:
         """Change the nodes' wall clocks, on top of other faults' changes. The change also applies after a node restarts."""
         effect = "clock:real" if any(change.real for change in clocks.values()) else "clock"
-        async with self._injecting(effect), self.points.suspended(), self._process_locks.hold(clocks):
+        async with self._injecting(effect), self._using_ptrace(), self._process_locks.hold(clocks):
             self._skews.add(token)
             changes = {node: msgspec.to_builtins(change) for node, change in clocks.items()}
             do = "set-clock" if effect == "clock:real" else "skew"
             return await self._inject(effect, do, {"token": token, "clocks": changes, "nodes": await self._places(clocks)})
+
+    @contextlib.asynccontextmanager
+    async def _using_ptrace(self) -> AsyncIterator[None]:
+        """Let clock changes, stalls and crash points take turns, since a thread can have only one tracer."""
+        async with self._ptrace_lock, self.points.suspended():
+            yield
+
+    @contextlib.asynccontextmanager
+    async def stalled(self, token: str, nodes: Sequence[str], what: str, seconds: float) -> AsyncIterator[dict[str, NodeStall]]:
+        """Hold the "syncs" or one busy "thread" of each node for this long, and then during the block, which is to crash the nodes."""
+        if why := explain_no_stalls(self.host):
+            yield {node: {"held": [], "why": why} for node in nodes}
+            return
+        async with self._injecting("process"), self._using_ptrace(), stall_nodes(self, token, nodes, what, seconds) as stalls:
+            yield stalls
 
     async def renew(self, nodes: Sequence[str]) -> None:
         """Apply the active faults to the new processes and addresses of nodes that have restarted."""
@@ -241,7 +267,7 @@ class AgentBackend(AgentSession):
         if self._relay is not None and self._relay.holds(token):
             parts.append(await self._relay.undo(token))
         if token in self._in_agent:
-            async with self.points.suspended() if token in self._skews else contextlib.nullcontext():
+            async with self._using_ptrace() if token in self._skews else contextlib.nullcontext():
                 parts.append(await self._undo_in_agent(token))
         if token in self._lost:
             self._lost.discard(token)

@@ -14,6 +14,7 @@ evidence of `undo` says whether the fault touched the system's own activity ("ex
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Any, Protocol, TypedDict
 
 import msgspec
@@ -23,6 +24,7 @@ from splitbrain.harness.core.protocols.points import Hit, PointBackend
 
 Pair = tuple[str, str]  # (source, destination): the destination no longer receives what the source sends
 LINK_EFFECTS = ("links", "shape", "reset", "flap", "dns")  # effect names up to any colon; these need no running node
+NO_STALLS = "threads are held only on nodes that the run starts locally or in Docker, such as a copy (--compose FILE)"
 
 
 class NodeEvidence(TypedDict, total=False):
@@ -58,6 +60,14 @@ class NodeEvidence(TypedDict, total=False):
     code: int
     out: str
     err: str
+
+
+class NodeStall(TypedDict, total=False):
+    """What was held on one node when it crashed."""
+
+    held: list[dict[str, Any]]  # each has the "thread", with its "name" or with the "call" and "path" of its sync
+    why: str  # the reason if nothing was
+    is_needless: bool  # the node has no other thread that could run on
 
 
 class _Link(TypedDict):
@@ -97,6 +107,7 @@ class _Details(TypedDict, total=False):
     left_out: list[str]
     killed: dict[str, Any]
     killed_ms: float
+    stalls: dict[str, NodeStall]
     started_again: list[str]
     ended_by_themselves: list[str]
     call_failed: bool
@@ -172,6 +183,10 @@ class PlaneDefaults(Protocol):
     async def delete(self, nodes: Sequence[str], grace_s: float) -> Evidence:
         """Delete the nodes' pods, and wait for their replacements."""
         raise Unsupported("only the pods of a Kubernetes cluster can be deleted")
+
+    def stalled(self, token: str, nodes: Sequence[str], what: str, seconds: float) -> AbstractAsyncContextManager[dict[str, NodeStall]]:
+        """Hold the "syncs" or one busy "thread" of each node for this long, and then during the block, which is to crash the nodes."""
+        return nullcontext({node: NodeStall(held=[], why=NO_STALLS) for node in nodes})
 
 
 class FaultPlane(Protocol):

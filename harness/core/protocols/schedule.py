@@ -62,6 +62,7 @@ class ScheduleCluster(NamedTuple):
     hooks       those of "membership" and "maintenance" that the target declares
     transfers_snapshots  it is disposable, its logs show snapshots, and a node that lags catches up from one
     data_nodes  how many of the members hold data; 0 means all
+    is_borrowed  it existed before the run, and must outlast it
     """
 
     nodes: Sequence[str] = ()
@@ -77,6 +78,7 @@ class ScheduleCluster(NamedTuple):
     has_controllers: bool = False
     transfers_snapshots: bool = False
     data_nodes: int = 0
+    is_borrowed: bool = False
 
 
 class EpisodeStage(NamedTuple):

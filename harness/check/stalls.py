@@ -1,0 +1,29 @@
+"""Reads what was held when a kill or a power cut struck, from the value of its completion."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from splitbrain.harness.core.protocols.fault_backend import NodeStall
+from splitbrain.harness.core.protocols.points import describe_call
+
+
+def get_stalls(value: Any) -> dict[str, NodeStall]:
+    """Return node -> its stall; {} if the fault asked for none."""
+    evidence = value.get("evidence") if isinstance(value, dict) else None
+    return evidence.get("stalls", {}) if isinstance(evidence, dict) else {}
+
+
+def describe_stall(value: Any) -> str:
+    """Return a phrase such as `during a held fdatasync of wal/0.wal`, or "" if nothing was held."""
+    stalls = get_stalls(value)
+    nodes = [node for node, stall in stalls.items() if stall["held"]]
+    if not nodes:
+        return ""
+    where = f" on {', '.join(nodes)}" if len(nodes) < len(stalls) else ""
+    syncs = [describe_call(held["call"], held["path"]) for node in nodes for held in stalls[node]["held"] if "call" in held]
+    if not syncs:
+        return f"with a stalled thread{where}"
+    others = len(set(syncs)) - 1
+    more = f" (and {others} more)" if others else ""
+    return f"during a held {syncs[0]}{more}{where}"
