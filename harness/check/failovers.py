@@ -22,10 +22,18 @@ def find_all_failovers(events: Sequence[Mapping[str, Any]], intervals: Sequence[
 
 
 def may_hide_failovers(events: Sequence[Mapping[str, Any]]) -> bool:
-    """Return whether the run began with several primaries of unknown groups, so that one could take over from another unseen."""
+    """Return whether the faults began with several primaries of unknown groups, so that one could take over from another unseen."""
     if any(event.get("event") in (GROUPS_EVENT, "shards") for event in events):
         return False
-    return len(next((event["primaries"] for event in events if event.get("event") == "primary-changed"), ())) > 1
+    primaries: Sequence[str] = ()
+    have_faults_begun = False
+    for event in events:
+        have_faults_begun = have_faults_begun or event.get("phase") == "fault"
+        if have_faults_begun and primaries:
+            break
+        if event.get("event") == "primary-changed":  # an earlier sample may show a system that was still starting
+            primaries = event["primaries"]
+    return len(primaries) > 1
 
 
 def find_failovers(events: Sequence[Mapping[str, Any]], intervals: Sequence[FaultInterval]) -> list[int]:

@@ -216,6 +216,8 @@ def set_up(plan: Plan, sweep: SweepSettings | None = None) -> Setup:
     plan.workload = plan.workload or choose_loss_workload(plan, target.workloads)
     workload = load_workload_class(plan, target)
     plan.workload = plan.workload or workload.name
+    if not plan.attach and not plan.crash and sweep is None:  # a sweep also crashes what the first write creates
+        target.workload_name = workload.name
     if isinstance(target, FileTarget):
         target.is_on_copy = bool(plan.compose_files)
         target.accept_run(workload.name, bool(plan.via))

@@ -145,6 +145,12 @@ class Nats(Database):
             _, problems = await topology.describe_run_streams(connection, access.site.run_id)
         return "; ".join(problems) or None
 
+    async def set_up(self, site: Site) -> None:
+        """Create the workload's stream. That needs all its servers, so an early fault could keep the clients from doing it."""
+        if kind := streams.WORKLOAD_STREAMS.get(self.workload_name):
+            async with topology.connect(self.access(site.nodes[0], site, scale_limit(TIDY_TIMEOUT_S))) as connection:
+                await streams.ensure_stream(connection, site, kind)
+
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the node's replicas of the run's streams are up to date, else what they lack."""
         name = (await topology.read_server_info(access))["server_name"]

@@ -32,6 +32,7 @@ STREAM_KINDS: Mapping[str, Mapping[str, Any]] = {
     "changes": {},
     "tasks": {"retention": "workqueue"},
 }
+WORKLOAD_STREAMS = {"set": "messages", "log": "messages", "register": "values", "ack-queue": "tasks"}
 
 
 def to_subject_token(name: str) -> str:

@@ -57,14 +57,24 @@ async def step_down(access: Access) -> None:
             await connection.api(f"STREAM.LEADER.STEPDOWN.{stream['config']['name']}")
 
 
+def leads_stream(server: str, stream: Mapping[str, Any]) -> bool:
+    """Return whether a stream's description names this server as its leader."""
+    cluster = stream.get("cluster")
+    if not cluster:  # a single server
+        return True
+    # A server that has not yet joined the stream's Raft group names itself, and no replicas.
+    if stream["config"]["num_replicas"] > 1 and not cluster.get("replicas"):
+        return False
+    return bool(cluster.get("leader") == server)
+
+
 async def find_stream_leaders(site: Site, options: Mapping[str, Any]) -> list[Node]:
     """Return the nodes that claim to lead one of the run's streams."""
 
     async def is_primary(access: Access) -> bool:
         name = (await read_server_info(access))["server_name"]
         async with connect(access) as connection:
-            return any(
-                each.get("cluster", {}).get("leader", name) == name for each in (await describe_run_streams(connection, site.run_id))[0]
-            )
+            described, _ = await describe_run_streams(connection, site.run_id)
+        return any(leads_stream(name, stream) for stream in described)
 
     return await filter_servers(site, options, ROLE_TIMEOUT_S, is_primary)

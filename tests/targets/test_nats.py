@@ -10,7 +10,7 @@ from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Node, get_declared_options
 from splitbrain.harness.core.util.install import install_hint
-from splitbrain.targets.nats import Nats, connection, preflight, start, streams
+from splitbrain.targets.nats import Nats, connection, preflight, start, streams, topology
 from splitbrain.targets.nats.connection import classify_error
 
 
@@ -143,3 +143,18 @@ def test_missing_library_error_names_install_command(monkeypatch):
     with pytest.raises(UsageError) as refused:
         Nats({})
     assert refused.value.way_out.endswith(install_hint("nats-py"))
+
+
+@pytest.mark.parametrize(
+    ("copies", "described", "is_leader"),
+    [
+        (1, {}, True),
+        (1, {"cluster": {"leader": "n1"}}, True),
+        (3, {"cluster": {"leader": "n1", "replicas": [{"name": "n2"}]}}, True),
+        (3, {"cluster": {"leader": "n2", "replicas": [{"name": "n1"}]}}, False),
+        pytest.param(3, {"cluster": {"replicas": [{"name": "n2"}]}}, False, id="in an election"),
+        pytest.param(3, {"cluster": {"leader": "n1"}}, False, id="before it has joined the group"),
+    ],
+)
+def test_a_stream_without_an_elected_leader_has_no_primary(copies, described, is_leader):
+    assert topology.leads_stream("n1", {"config": {"num_replicas": copies}, **described}) == is_leader

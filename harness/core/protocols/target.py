@@ -236,6 +236,7 @@ class Target:
     variables   set by the harness: option -> the `env:NAME` that its value came from
     url_arguments  set by the harness in a run by URL: the arguments that lead `heal` to the same data, without secrets
     follower_refusals  set by the harness: the `Definite` errors that `ready` raised on the followers of the healthy system
+    workload_name  set by the harness in a run on created nodes: the workload, so that `set_up` can prepare just what that needs
     shards      if its keys are divided among shards: a `Shard` for each, to be set in `set_up`
     reforms     True if its cluster needs an operator after faults: `form_cluster` is then called again after the final heal
     fixed_load  True if the load is exactly what the plan says, and ends at the time limit
@@ -269,6 +270,7 @@ class Target:
     variables: Mapping[str, str] = {}
     url_arguments: Sequence[str] = ()
     follower_refusals: frozenset[str] = frozenset()
+    workload_name: str = ""
     shards: Sequence[Shard] = ()
     reforms: bool = False
     fixed_load: bool = False
