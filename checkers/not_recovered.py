@@ -16,6 +16,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
+from splitbrain.checkers.crash_rulings import FINDINGS
+from splitbrain.checkers.crashes import CrashEvidence
 from splitbrain.harness.check.final_wait import FINAL_CUT_EVENT
 from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, format_fault_phrase, get_struck_nodes
 from splitbrain.harness.check.protocol import CheckContext
@@ -24,6 +26,8 @@ from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
 from splitbrain.harness.core.overload import OVERLOAD_HINT, is_wait_spoiled
 from splitbrain.harness.core.service import STUCK_EVENT
 from splitbrain.harness.core.urls import URL_CLUSTER
+from splitbrain.harness.core.util.log_tail import LAST_LINE_MARKER
+from splitbrain.harness.core.util.node_labels import LOGGED_MARKER
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
@@ -91,7 +95,22 @@ def _describe_node(event: Mapping[str, Any], history: History, context: CheckCon
     message = f"{node} did not recover within {event['waited_s']:g} s after all faults were healed ({healed_s:.1f} s into the run)"
     if fault is not None:
         message += f", and had not served since the {witness['after']}"
-    return Anomaly("not-recovered", f"{message}: {event['says']}", witness=witness)
+    state, has_quote, _ = event["says"].partition(LAST_LINE_MARKER)
+    if has_quote and (reason := _find_crash_reason(node, history, context)):  # a crash report often ends with general advice
+        witness["says"] = f"{state}; at its last crash it{LOGGED_MARKER}{reason}"
+    return Anomaly("not-recovered", f"{message}: {witness['says']}", witness=witness)
+
+
+def _find_crash_reason(node: str, history: History, context: CheckContext) -> str:
+    """Return the reason that a node logged for its last crash, or "" if it has served since then."""
+    try:
+        evidence = CrashEvidence(history, context)
+    except HistoryError:  # other checkers report that
+        return ""
+    rejoins = [event["time"] for event in context.events if event.get("event") == "rejoined" and event["node"] == node]
+    ends = [end for end in evidence.list_ends(*FINDINGS) if end.node == node and end.time > max(rejoins, default=0)]
+    reason = evidence.explain(ends[-1]).reason if ends else None
+    return "" if reason is None else reason.quote
 
 
 def _find_breaking_fault(node: str, noticed_after: int | None, history: History, context: CheckContext) -> FaultInterval | None:

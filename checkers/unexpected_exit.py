@@ -7,6 +7,7 @@ of memory.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
@@ -28,6 +29,7 @@ from splitbrain.harness.store.logs import SERVICE_LOG
 RUNS = frozenset({"load", "directed"})
 MAX_EXAMPLES, MAX_KINDS = 8, 20
 MAX_HEADLINE_QUOTE_CHARS = 100
+FOLDERS = re.compile(r"(?<![\w.@+~:/-])/?(?:[\w.@+~-]+/)+(?=[\w-]+\.[A-Za-z])")  # before a file's name, but not in a URL
 NOTES = {  # the code and the headline
     Ruling.LEAVING: ("crashed-while-leaving", "{} crashed during a change of membership, in which a leaving node may exit"),
     Ruling.STOPPING: ("crashed-while-stopping", "{} crashed during a fault or command that may stop it"),
@@ -125,7 +127,10 @@ def summarize_crashes(crashes: Sequence[Crash], has_lost_database: bool = False)
     if first.reason is None:
         code = "" if first.kind is None else f" with code {first.event['code']}"
         return f"{nodes} exited{code} without being killed by a fault ({name})"
-    quote = shorten(first.reason.quote, MAX_HEADLINE_QUOTE_CHARS, tail_chars=MAX_HEADLINE_QUOTE_CHARS // 2)
+    quote = first.reason.quote
+    if len(quote) > MAX_HEADLINE_QUOTE_CHARS:
+        quote = FOLDERS.sub("", quote)
+    quote = shorten(quote, MAX_HEADLINE_QUOTE_CHARS, tail_chars=MAX_HEADLINE_QUOTE_CHARS // 2)
     return f"{nodes} crashed ({name}) and{LOGGED_MARKER}{quote}"
 
 

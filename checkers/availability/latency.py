@@ -68,6 +68,9 @@ class Arrivals:
         self._streams = [stream for service in services for stream in _list_streams(service)]
         self._has_failed = np.zeros(len(self._requests.start), np.bool_)
         self._has_failed[self._requests.drop_answered(np.flatnonzero(~self._requests.is_served))] = True
+        self._is_redirected = np.zeros_like(self._has_failed)  # neither a failure, nor an answer whose latency counts
+        for service in services:
+            self._is_redirected[_list_redirected(service)] = True
         self._load_end = _find_load_end(services)
         first = min((int(service.served_at[0]) for service in services if len(service.served)), default=0)
         end = min(self._observation.first_fault, self._load_end)
@@ -121,12 +124,12 @@ class Arrivals:
 
     def _summarize(self, arrivals: _Arrivals) -> Experience:
         request, latency, weight = arrivals
-        failed = self._has_failed[request]
-        failed_share = float(weight[failed].sum() / weight.sum())
-        if failed_share > 1 - TAIL:  # the few answers are from the moment before the fault took effect
+        failed, redirected = self._has_failed[request], self._is_redirected[request]
+        failed_share = float(weight[failed & ~redirected].sum() / weight.sum())
+        if weight[failed].sum() / weight.sum() > 1 - TAIL:  # the few answers are from the moment before the fault took effect
             return Experience(failed_share)
         # Quick refusals would make the latency look better, and so would leaving out the timeouts.
-        gave_up = failed & (latency > self._observation.max_backoff + MAX_REFUSAL_NS)
+        gave_up = failed & ~redirected & (latency > self._observation.max_backoff + MAX_REFUSAL_NS)
         timed = np.flatnonzero(~failed | gave_up)
         timed = timed[np.argsort(latency[timed])]
         cumulative = np.cumsum(weight[timed])
@@ -134,6 +137,22 @@ class Arrivals:
         is_cut_off = bool(weight[gave_up].sum() > TAIL * cumulative[-1])
         answers = 1 + int(np.count_nonzero(np.diff(request[~failed])))
         return Experience(failed_share, answers, int(latency[median]), int(latency[p99]), is_cut_off, int(request[p99]))
+
+
+def _list_redirected(service: Service) -> Ints:
+    """Return the requests that followers refused while a leader served. A user's client would have asked that instead."""
+    if not len(service.served):
+        return service.served
+    refused = service.requests.select_not_leader(service.members)
+    refused_at = service.requests.end[refused]
+    position = np.searchsorted(service.served_at, refused_at)
+    served_before = np.minimum(refused_at, service.served_at.take(position - 1, mode="clip"))
+    served_after = np.maximum(refused_at, service.served_at.take(position, mode="clip"))
+    # At a low rate, even a healthy leader is asked only now and then.
+    healthy_gaps = np.diff(service.served_at[service.served_at < service.observation.first_fault])
+    usual_gap = max(service.resolution, min(MAX_PAUSE_NS, healthy_gaps.max(initial=0)))
+    redirected: Ints = refused[served_after - served_before <= usual_gap]
+    return redirected
 
 
 def _find_load_end(services: Sequence[Service]) -> int:

@@ -15,6 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.availability.spans import Span
+from splitbrain.harness.core.not_leader import is_not_leader
 from splitbrain.harness.core.op import FAIL, OK
 from splitbrain.harness.core.service import READ_MICRO_OPS, is_answer, is_read_only_txn
 from splitbrain.harness.history.arrays.outline import KINDS, Mask
@@ -78,6 +79,12 @@ class Requests:
         """Return the requests without those that failed by design, such as a compare-and-set that found another value."""
         failed = np.flatnonzero(self._has_failed[requests])
         return np.delete(requests, failed[self._mark_answers(requests[failed])])
+
+    def select_not_leader(self, requests: Ints) -> Ints:
+        """Return those of the requests that a node refused because it was a follower."""
+        failed = requests[self._has_failed[requests]]
+        refused: Ints = failed[np.array(list(map(is_not_leader, self._list_errors(failed))), np.bool_)]
+        return refused
 
     def _mark_answers(self, failed: Ints) -> Mask:
         errors = self._list_errors(failed)

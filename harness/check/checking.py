@@ -243,8 +243,8 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     """Add what the run tested, and what happened when its anomalies arose."""
     from splitbrain.harness.check.behind import explain_application
     from splitbrain.harness.check.fixes import select_fixes
-    from splitbrain.harness.check.known_findings import match_known_finding, summarize_settings
     from splitbrain.harness.check.intervals import fault_intervals
+    from splitbrain.harness.check.known_findings import match_known_finding, summarize_settings
     from splitbrain.harness.check.unreached import list_unreached
     from splitbrain.harness.store.plan import read_plan
 

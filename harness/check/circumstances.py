@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.causes import RunFaults, read_run_faults
 from splitbrain.harness.check.episodes import Play, get_episode
-from splitbrain.harness.check.final_state import ON_NO_NODE, ON_SOME_NODES
+from splitbrain.harness.check.final_state import ON_NO_NODE, ON_SOME_NODES, may_only_be_late
 from splitbrain.harness.check.first_misses import FirstMisses
 from splitbrain.harness.check.fixes import AVAILABILITY_TYPES
 from splitbrain.harness.check.inside import get_period, locate_period
@@ -131,13 +131,23 @@ def _list_candidates(anomaly: Anomaly, span: Span, results: Results, run: RunRec
     # The op next to a finding inside the nodes may be much older than the finding.
     begin = period[0] if (period := get_period(anomaly)) is not None else history.ops[span.first].time
     candidates = select_candidates(run.suspects, begin, span.wrong.time, _get_involved_nodes(anomaly, history))
+    lacking = {node for at_end in results.at_end for node in at_end.not_on}
     if anomaly.kind == ON_SOME_NODES:  # a later fault on another replica takes nothing from those that lack the write
-        lacking = {node for at_end in results.at_end for node in at_end.not_on}
         replicated = begin + LAG_NS
         candidates = [each for each in candidates if each.fault.start <= replicated or not each.spares(lacking, run.faults.node_count)]
-        # More likely than losing it later, they never got it.
-        candidates.sort(key=lambda each: not (each.fault.start <= replicated and each.interrupts(lacking)))
+    if anomaly.kind == ON_SOME_NODES or (span.wrong.node in lacking and may_only_be_late(results.at_end)):
+        candidates.sort(key=lambda each: _rank_for_missing_write(each, lacking, begin))
     return [each.fault for each in candidates]
+
+
+def _rank_for_missing_write(suspect: Suspect, lacking: Collection[str], written: int) -> tuple[bool, bool, bool]:
+    """Return a key that sorts first the likelier reason why some nodes lack a write that others have."""
+    hit_them = suspect.disrupts(lacking)
+    had_ended = suspect.fault.end is not None and suspect.fault.end < written
+    hit_their_source = suspect.interrupts(lacking) and not had_ended
+    # More likely than losing it later, they never got it.
+    kept_it_away = suspect.fault.start <= written + LAG_NS and (hit_them or hit_their_source)
+    return not kept_it_away, not hit_them, had_ended
 
 
 def _add_episodes(happened: Happened, candidates: Sequence[FaultInterval], last: int, run: RunRecord) -> None:

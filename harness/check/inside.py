@@ -7,6 +7,7 @@ and `time`, in ns since the start of the run. Their facts list what was `not_exe
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
+from collections.abc import Iterable
 from pathlib import Path
 
 from splitbrain.harness.check.protocol import CheckContext
@@ -73,3 +74,9 @@ def describe_what_held(results: Results) -> str:
     if assertions.get("valid") is True and (held := len(assertions["facts"]["held"])):
         phrases.append(f"{format_count(held, 'assertion')} of the program held")
     return "; ".join(phrases)
+
+
+def has_unequal_states(anomalies: Iterable[Anomaly]) -> bool:
+    """Return whether nodes had different data at the same index. No waiting repairs that."""
+    rules = [anomaly.witness.get("rule", {}) for anomaly in anomalies if anomaly.type == BROKEN_INVARIANT]
+    return any(rule.get("kind") == "same-state" for rule in rules)

@@ -142,7 +142,7 @@ def _find_action(fault: FaultInterval, node_count: int) -> tuple[list[str], str]
         return struck, f"moved to {version}"
     if fault.kind == "command":
         return struck, f"given the {_name_kind(fault)}"
-    if fault.kind in PARTICIPLES and (stall := describe_stall(fault.value)):
+    if fault.kind in PARTICIPLES and (stall := describe_stall(fault.value, is_brief=True)):
         return struck, f"{PARTICIPLES[fault.kind]} {stall}"
     if fault.kind != "partition":
         return struck, PARTICIPLES.get(fault.kind, f"hit by {_name_kind(fault)}")

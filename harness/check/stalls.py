@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import PurePosixPath
 from typing import Any
 
 from splitbrain.harness.core.protocols.fault_backend import NodeStall
@@ -14,16 +15,19 @@ def get_stalls(value: Any) -> dict[str, NodeStall]:
     return evidence.get("stalls", {}) if isinstance(evidence, dict) else {}
 
 
-def describe_stall(value: Any) -> str:
-    """Return a phrase such as `during a held fdatasync of wal/0.wal`, or "" if nothing was held."""
+def describe_stall(value: Any, is_brief: bool = False) -> str:
+    """Return a phrase such as `during a held fdatasync of wal/0.wal`, or "" if nothing was held. A brief one has no folders."""
     stalls = get_stalls(value)
     nodes = [node for node, stall in stalls.items() if stall["held"]]
     if not nodes:
         return ""
     where = f" on {', '.join(nodes)}" if len(nodes) < len(stalls) else ""
-    syncs = [describe_call(held["call"], held["path"]) for node in nodes for held in stalls[node]["held"] if "call" in held]
+    syncs = [(held["call"], held["path"]) for node in nodes for held in stalls[node]["held"] if "call" in held]
     if not syncs:
         return f"with a stalled thread{where}"
+    call, path = syncs[0]
+    if is_brief:
+        return f"during a held {describe_call(call, PurePosixPath(path).name)}{where}"
     others = len(set(syncs)) - 1
     more = f" (and {others} more)" if others else ""
-    return f"during a held {syncs[0]}{more}{where}"
+    return f"during a held {describe_call(call, path)}{more}{where}"

@@ -36,8 +36,12 @@ class Suspect(NamedTuple):
 
     def interrupts(self, nodes: Collection[str]) -> bool:
         """Return whether it stopped or cut off the primary or, if none is known, one of these nodes."""
+        return self.disrupts(self.primaries or nodes)
+
+    def disrupts(self, nodes: Collection[str]) -> bool:
+        """Return whether it stopped or cut off one of these nodes."""
         is_disruptive = get_effect(self.fault) in DATA_LOSS_EFFECTS | CUTTING_EFFECTS
-        return self.took_all_down or (is_disruptive and not self.struck.isdisjoint(self.primaries or nodes))
+        return self.took_all_down or (is_disruptive and not self.struck.isdisjoint(nodes))
 
     def rank(self, nodes: Collection[str]) -> tuple[bool, ...]:
         """Return a key that sorts the likelier cause of a violation on these nodes first."""

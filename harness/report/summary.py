@@ -18,7 +18,7 @@ from splitbrain.harness.check.differing_replicas import describe_differing_repli
 from splitbrain.harness.check.final_state import find_diverged_nodes, may_only_be_late
 from splitbrain.harness.check.final_wait import describe_final_wait, has_waited_in_vain
 from splitbrain.harness.check.idle_faults import describe_idle_fault
-from splitbrain.harness.check.inside import describe_what_held
+from splitbrain.harness.check.inside import describe_what_held, has_unequal_states
 from splitbrain.harness.clusters.backends.crash_states import summarize_crash_states
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS, format_damaged_files
 from splitbrain.harness.core.aliases import format_exclusions, format_name_list
@@ -225,7 +225,7 @@ def _describe_lagging_replicas(results: Results, can_catch_up: bool) -> Iterator
 
 def _describe_partly_missing_data(results: Results, can_catch_up: bool) -> str:
     """Say whether replicas that lack data have diverged or are behind. Waiting may resolve both: some stores merge only once a minute."""
-    may_resolve = can_catch_up and may_only_be_late(results.at_end)
+    may_resolve = can_catch_up and may_only_be_late(results.at_end) and not has_unequal_states(results.anomalies)
     option = name_wait_option(results) if may_resolve else ""
     if diverged := find_diverged_nodes(results.at_end):
         advice = f"; a longer {option} may let them merge" if option else ""

@@ -173,7 +173,9 @@ def test_a_slow_system_reaches_the_restarts_early(tmp_path):
 
 def test_an_unsupported_fault_gives_way_to_its_fallback():
     made = default(lacking={"disk:power", "shape:delay"})
-    assert made.episodes == default().episodes and not {"power", "delay"} & set(made.asked)
+    assert made.left_out_episodes == {"unfinished-syncs": ["power"], "unsynced-followers": ["power"]}  # a kill loses no unsynced data
+    assert made.episodes == [name for name in default().episodes if name not in made.left_out_episodes]
+    assert not {"power", "delay"} & set(made.asked)
 
 
 @pytest.mark.parametrize("text", [ISOLATE, 'named = []\n[[line]]\nat = "0s"\nfault = "partition"\nfallback = "none"\n'])

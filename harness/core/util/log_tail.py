@@ -11,6 +11,7 @@ import re
 from pathlib import Path
 
 TAIL_BYTES, TAIL_LINES, MAX_LENGTH = 16384, 6, 300
+LAST_LINE_MARKER = "; its last log line: "
 STAMP = re.compile(r"^\d\d:\d\d:\d\d\.\d{3} ")
 ERROR = re.compile(r"\b(error|fatal|panic|exception)\b", re.IGNORECASE)
 
@@ -27,4 +28,4 @@ def quote_log(logs: Path, node: str) -> str:
     if not lines:
         return ""
     error = next((line for line in reversed(lines) if ERROR.search(line)), lines[-1])
-    return f'; its last log line: "{lines[-1]}"' + (f', after "{error}"' if error != lines[-1] else "")
+    return f'{LAST_LINE_MARKER}"{lines[-1]}"' + (f', after "{error}"' if error != lines[-1] else "")
