@@ -33,7 +33,7 @@ async def test_the_workloads_stream_exists_before_the_load(lab):
     lab.target.workload_name = "set"
     site = lab.access("n1").site
     await lab.target.set_up(site)
-    assert [node.name for node in await lab.target.primaries(site)] == ["n1"]
+    assert list(await lab.target.primaries(site)) == ["n1"]
 
 
 async def test_registers_sets_and_ids(lab):
