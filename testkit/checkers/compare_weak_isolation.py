@@ -65,7 +65,7 @@ def compare(history, first, thorough=True):
 
 def _check_verdict(history, judgement, broken, unclear):
     for level in oracle.LEVELS:
-        verdict = build_level_verdict(judgement, "causal-cerone" if level == "causal" else level, True)
+        verdict = build_level_verdict(judgement, level, True)
         if not any(mop[0] == "r" for op in history.ops if op.type == "ok" for mop in op.value):
             assert verdict.valid == "unknown" and "nothing was observed" in verdict.reason
         elif not unclear:

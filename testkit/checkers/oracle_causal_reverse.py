@@ -1,5 +1,7 @@
 """A naive oracle for the causal-reverse checker, and random tables that show rows out of order."""
 
+from collections import Counter
+
 from splitbrain.checkers.causal_reverse import CausalReverse
 from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers.interleave import interleave
@@ -31,6 +33,13 @@ def random_history(rng):
     history = interleave(rng, ask, act, clients=rng.randint(1, 4), count=rng.randint(6, 16), crash=crash, dirty=rng.choice([0, 0, 0.3]))
     models = ["", "strict-serializable", "serializable", "strong-session-snapshot-isolation"]
     return history, CheckContext(expected=rng.choice(models)), {}
+
+
+def must_be_refused(history):
+    """Return whether a read lists a written row more often than it can have been written, which the checker does not judge."""
+    written = Counter(call.invoke.value for call in history.calls() if call.invoke.f == "write" and call.outcome != "fail")
+    reads = [op.value for op in history.ops if (op.f, op.type) == ("read", "ok")]
+    return any(rows.count(row) > times for rows in reads for row, times in written.items())
 
 
 def expected(history, context, options):

@@ -9,6 +9,10 @@ import random
 from collections import Counter
 from typing import NamedTuple
 
+import pytest
+
+from splitbrain.harness.core.errors import HistoryError
+
 CASES = (
     "counter", "bank", "unique_ids", "total_queue", "predicate_g2", "causal_reverse", "long_fork", "causal", "monotonic", "replicas",
     "watch", "log", "orders",
@@ -29,7 +33,7 @@ def case(name):
     """Import the module oracle_NAME.py of a case.
 
     It has `random_history(rng)`, which returns (history, context, options), and `expected(history, context, options)`, which returns
-    (valid, {type: count}). A count is None if the definition says only that there are some.
+    (valid, {type: count}). A count is None if the definition says only that there are some. It may have `must_be_refused(history)`.
     """
     return importlib.import_module(f"testkit.checkers.oracle_{name}")
 
@@ -39,6 +43,12 @@ def compare(name, seed):
     oracle = case(name)
     checker_module = importlib.import_module(f"checkers.{name}")
     history, context, options = oracle.random_history(random.Random(seed))
+    calls = list(history.calls())
+    crashed = sum(call.outcome == "info" for call in calls)
+    if hasattr(oracle, "must_be_refused") and oracle.must_be_refused(history):
+        with pytest.raises(HistoryError):
+            oracle.CHECKER(**options).check(history, context)
+        return Compared(len(calls), crashed, "unknown", Counter(), [])
     verdict = oracle.CHECKER(**options).check(history, context)
     valid, counts = oracle.expected(history, context, options)
     differences = []
@@ -46,8 +56,6 @@ def compare(name, seed):
     if verdict.valid != valid or not same:
         differences.append(f"checker {verdict.valid} {verdict.counts}, definition {valid} {counts}: {verdict.reason}")
     differences += [f"witness: {a}" for a in verdict.anomalies if not checker_module.verify_witness(history, a)]
-    calls = list(history.calls())
-    crashed = sum(call.outcome == "info" for call in calls)
     return Compared(len(calls), crashed, verdict.valid, Counter(verdict.counts), differences)
 
 

@@ -77,7 +77,7 @@ def test_the_verdict_is_not_wrong_and_nothing_is_left(case, tmp_path, monkeypatc
             results = run_to_verdict(f"{case.arguments} --compose {project} --seed 7 --no-html --yes", tmp_path)
         assert list_running(project) >= running
     assert not find_leftovers(get_run_id(results["path"]))
-    assert "cut short" not in results["reason"]
+    assert not results.get("cut_short")
     if results["valid"] is False:
         assert set(case.finds) & set(results["counts"])
         assert not FORBIDDEN_ANOMALIES & set(results["counts"])

@@ -134,15 +134,14 @@ def test_requests_are_slow_until_the_delay_ends(servers):
     assert servers.measure_request_s() < delayed_s - 0.5
 
 
-@pytest.mark.parametrize("file", SHOPS)
-def test_a_second_run_finds_nothing_of_the_first(file, tmp_path):
-    with start_compose(TOP / "examples" / file) as project:
-        before = describe_state(project)
-        line = f"examples/shop_redis.py --compose {project} --workload set --nemesis partition,pause,kill --time-limit 30 --yes"
-        for _ in range(2):
-            results = run_to_verdict(line, tmp_path)
-            assert results["valid"] != "unknown", results["reason"]
-            assert "phantom-element" not in results["counts"]
-            exercised = count_exercised(results)
-            assert all(exercised.get(fault) for fault in ("partition", "pause", "kill")), exercised
-        assert describe_state(project) == before
+@pytest.mark.parametrize("servers", SHOPS, indirect=True)
+def test_a_second_run_finds_nothing_of_the_first(servers, tmp_path):
+    before = describe_state(servers.project)
+    line = f"examples/shop_redis.py --compose {servers.project} --workload set --nemesis partition,pause,kill --time-limit 30 --yes"
+    for _ in range(2):
+        results = run_to_verdict(line, tmp_path)
+        assert results["valid"] != "unknown", results["reason"]
+        assert "phantom-element" not in results["counts"]
+        exercised = count_exercised(results)
+        assert all(exercised.get(fault) for fault in ("partition", "pause", "kill")), exercised
+    assert describe_state(servers.project) == before
