@@ -6,7 +6,7 @@ yet: perhaps nobody asked, or only the clients of a replica or of a dead node di
 - The node that answered last has been asked again, or a fault has silenced it. Until then, it may have been serving. For writes, a read
   that it leaves unanswered counts too, but proves nothing.
 - A request was pending, or it lies in a pause of at most a second between two requests. While all nodes are silenced, it may be a request
-  of the other kind.
+  of the other kind. A log's client that fails to connect before its first send or poll counts for both kinds.
 - The harness was running, and had neither disconnected its clients nor held their writes.
 
 A gap between slow answers is no outage either: see `is_only_slow`.
@@ -204,6 +204,7 @@ class Service:
         asked = self.select_pending(gap)
         # A request that hangs until the end of the gap was kept waiting, even if its answer is then negative.
         pending = np.union1d(requests.drop_answered(asked), asked[requests.end[asked] >= gap.end])
+        pending = np.union1d(pending, requests.select_unconnected(gap))
         beginning = proven_from = gap.start
         if before is not None:
             node = int(requests.node[before])

@@ -75,6 +75,13 @@ class Requests:
         pending: Ints = candidates[self.end[candidates] > span.start]
         return pending
 
+    def select_unconnected(self, span: Span) -> Ints:
+        """Return the local operations within the span whose client could not connect. It neither writes nor reads until one succeeds."""
+        pending = self.select_pending(span)
+        failed = pending[self._has_failed[pending] & ~self.is_remote[pending]]
+        unconnected: Ints = failed[np.array([str(error).startswith("no-client") for error in self._list_errors(failed)], np.bool_)]
+        return unconnected
+
     def drop_answered(self, requests: Ints) -> Ints:
         """Return the requests without those that failed by design, such as a compare-and-set that found another value."""
         failed = np.flatnonzero(self._has_failed[requests])

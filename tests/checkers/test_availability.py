@@ -364,6 +364,14 @@ def test_operations_that_need_no_server_do_not_hide_an_outage():
     assert check(run)[1][0].writes.down_s == pytest.approx(4, abs=0.5)
 
 
+@pytest.mark.parametrize(("error", "down_s"), [("no-client: connection refused", 10), ("Definite: unknown topic", 1)])
+def test_clients_of_a_log_that_cannot_connect_see_an_outage(error, down_s):
+    run = kill_n1().add_load(down(5, 15), is_idle=lambda at: 6 < at < 15)
+    for tenth in range(60, 150):
+        run.add_call(tenth / 10, tenth / 10 + 0.01, 1000 + tenth, "assign", ["log0"], NODES[tenth % 3], "fail", error)
+    assert check(run)[1][0].writes.down_s == near(down_s)
+
+
 def test_nodes_that_keep_answering_are_not_down():
     run = kill_n1().add_load(lambda at, node, *_: (REFUSE if node == "n1" else ANSWER_NO) if 5 <= at < 15 else None)
     assert check(run)[1][0].writes.down_s == 0
