@@ -23,6 +23,7 @@ from splitbrain.harness.cli.plan_options import (
     plan_from_options,
 )
 from splitbrain.harness.cli.system_files import is_plan_file, is_system_file, print_expectations
+from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, UsageError
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.experiments import single_run
@@ -164,7 +165,35 @@ def run_and_report(
     decision: Decision | None = None,
 ) -> int:
     """Run and check a plan, print the verdict, and return the exit code."""
-    return report_run(lambda: single_run.run_plan(plan, quiet, allow_commands, confirmed, decision), plan, as_json, details, junit, html)
+    notices: list[str] = []
+
+    def run() -> single_run.RunEnd:
+        run_end = single_run.run_plan(plan, quiet, allow_commands, confirmed, decision)
+        if decision is not None and (plan.compose or plan.compose_files):
+            notices.extend(_write_fixes(run_end, decision.request))
+        return run_end
+
+    exit_code = report_run(run, plan, as_json, details, junit, html)
+    print_notices(notices)
+    return exit_code
+
+
+def _write_fixes(run_end: single_run.RunEnd, request: Request) -> list[str]:
+    """Write fix.yaml if settings of the servers explain an invalid run. Return the lines that say how to try it."""
+    from splitbrain.harness.report.failures import isolate_failure
+    from splitbrain.harness.run.overrides.writing import write_override  # it loads Docker's SDK
+
+    lines: list[str] = []
+    if run_end.results is None or run_end.results.valid is not False:
+        return lines
+    with isolate_failure("writing fix.yaml", str(run_end.folder)):
+        override = write_override(run_end.folder, request.plan, [run_end.results], request.other_options)
+        if override.file:
+            lines += [f"in {override.file}: {action}" for action in override.applied]
+            lines += [f"not in {override.file}: {action} ({why})" for action, why in override.unapplied.items()]
+            lines += [f"caution: {caution}" for caution in override.cautions]
+            lines.append(f"try the fix: {override.command}")
+    return lines
 
 
 def report_run(

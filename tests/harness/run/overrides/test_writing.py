@@ -5,13 +5,17 @@ import os
 import shlex
 import subprocess
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import yaml
 
+from splitbrain.harness.cli.commands.run_command import run_and_report
 from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.written_secrets import has_written_secret
+from splitbrain.harness.experiments import single_run
 from splitbrain.harness.run.overrides.writing import write_override
+from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from testkit.harness.copies import write_compose
@@ -90,6 +94,15 @@ def test_the_server_gets_its_old_arguments_and_those_of_two_overrides(service):
     second = write(make_part(Change("redis", ("a=b",)), folder="next"), "run/fix.yaml")
     assert second.command == "splitbrain run --compose compose.yaml,run/fix.yaml,next/fix.yaml"
     assert start(service | changed | read_changed("next")) == [*before, *FLAGS, "--a", "b"]
+
+
+def test_a_run_without_an_assessment_gets_an_override(monkeypatch, capsys):
+    plan = Plan("", compose_files=[str(write_compose(Path.cwd(), {"db": {}}))], nemesis=["power"])
+    monkeypatch.setattr(single_run, "run_plan", lambda *_: single_run.RunEnd(Path("run"), make_part(), 1))
+    decision = SimpleNamespace(request=Request(plan, frozenset()))
+    assert run_and_report(plan, as_json=True, html=False, decision=decision) == 1
+    assert read_changed()["command"][-2:] == FLAGS
+    assert "--compose compose.yaml,run/fix.yaml --nemesis power" in capsys.readouterr().err
 
 
 def test_variables_stay_unexpanded_through_anchors_extends_and_include(monkeypatch):
