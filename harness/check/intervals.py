@@ -61,12 +61,17 @@ class FaultInterval(NamedTuple):
         """Whether it is a stop that had to kill its nodes. That does not count as a stop, but the nodes were down all the same."""
         if self.kind != "stop" or self.in_place:
             return False
-        return any(report.get("was_up") and report.get("graceful") is False for report in self.evidence.get("nodes", {}).values())
+        return has_killed_nodes(self.evidence)
 
     def text(self) -> str:
         """Format the kind, the affected nodes and the times."""
         until = f"to {self.end / 1e9:.1f} s" if self.end is not None else "to the end"
         return f"{to_noun(self.kind)} {describe_value(self.value)} from {self.start / 1e9:.1f} s {until}".replace("  ", " ")
+
+
+def has_killed_nodes(evidence: Mapping[str, Any]) -> bool:
+    """Return whether the evidence of a stop shows a running node that had to be killed."""
+    return any(report.get("was_up") and report.get("graceful") is False for report in evidence.get("nodes", {}).values())
 
 
 def format_fault_phrase(fault: FaultInterval) -> str:

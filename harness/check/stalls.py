@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import PurePosixPath
 from typing import Any
 
-from splitbrain.harness.core.protocols.fault_backend import NodeStall
+from splitbrain.harness.core.protocols.fault_backend import NO_STALLS, NodeStall
 from splitbrain.harness.core.protocols.points import describe_call
 
 
@@ -13,6 +13,11 @@ def get_stalls(value: Any) -> dict[str, NodeStall]:
     """Return node -> its stall; {} if the fault asked for none."""
     evidence = value.get("evidence") if isinstance(value, dict) else None
     return evidence.get("stalls", {}) if isinstance(evidence, dict) else {}
+
+
+def has_tried_stall(value: Any) -> bool:
+    """Return whether the crash has waited for a stall. On a cluster that allows none, it comes at once."""
+    return any(stall.get("why") != NO_STALLS for stall in get_stalls(value).values())
 
 
 def describe_stall(value: Any, is_brief: bool = False) -> str:

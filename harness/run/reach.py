@@ -46,7 +46,9 @@ def describe_reach(target: Target, plan: Plan, node_count: int, unsupported: Col
 def _add_crash_kinds(reach: Reach, target: Target, plan: Plan) -> None:
     steps = {}
     if "process" not in target.unpromised() and "kill" not in plan.admission.unsuitable:
-        steps = {"stop": "--schedule clean-restarts", "stalled-thread": "--schedule repeated-restarts"}
+        steps["stalled-thread"] = "--schedule repeated-restarts"
+        if not target.explain_manual_restart():
+            steps["stop"] = "--schedule clean-restarts"
     if "power" in reach.steps:
         steps["held-syncs"] = "--schedule unfinished-syncs"
     reach.steps |= dict.fromkeys(steps, COPY_STEP) if plan.is_borrowed else steps

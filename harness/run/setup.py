@@ -175,6 +175,8 @@ class Setup(NamedTuple):
             known["mechanisms"] = restrict_mechanisms(known["mechanisms"], self.target)
         if known.get("mechanisms") is not None or topology is not None:  # a random mix leaves out what the system need not survive
             known["unpromised"] |= {**self.unsuitable, **self.unpromised}
+        if not plan.schedule and (why := self.target.explain_manual_restart()):
+            known["unpromised"] |= {"stop": why}
         if not plan.attach:  # a search chooses its episodes before any node exists
             known.setdefault("has_controllers", expects_controllers(self.target, nodes))
         if not plan.attach or plan.compose_files:  # a system that somebody needs must not lack a node until its next snapshot

@@ -129,7 +129,7 @@ class ScheduleDriver:
         for name in self.faults.keys() - named:
             if request.allowed and name not in request.allowed:
                 unfit[name] = "it is not among the plan's allowed_faults"
-            elif why := cluster.unpromised.get(self.faults[name].effect):
+            elif why := cluster.unpromised.get(self.faults[name].effect) or cluster.unpromised.get(name):
                 unfit[name] = why
         unfit |= dict.fromkeys(request.excluded, "--nemesis leaves it out")
         unfit |= find_unsupported_faults(self.faults, cluster.mechanisms)
@@ -264,6 +264,8 @@ class ScheduleDriver:
         lines = [_ensure_selection(line, members) if line.loose and uses_default_mix else line for line in lines]
         if not request.schedule and not request.lines and not request.episode:
             used = dict.fromkeys(line.fault for line in chain(lines, *episode_lines))
+            if "stop" not in fault_names:  # a service that ignores SIGTERM would outlast its turn, and go down during that of the next
+                used.pop("stop", None)
             kinds = [faults[kind] for kind in used if kind not in impossible and kind not in cluster.hooks]
             # A round may end long before its limit, so each service gets its turn within the usual time.
             early_s = min(request.time_limit_s, self.time_limit_s)

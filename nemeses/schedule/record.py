@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
-from splitbrain.harness.check.stalls import get_stalls
+from splitbrain.harness.check.intervals import has_killed_nodes
 from splitbrain.harness.clusters.backends.client_names import involves_clients
 from splitbrain.harness.core.durations import LIMITS, format_time, parse_seconds
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
@@ -50,8 +50,9 @@ def record_schedule(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault
 
 
 def _has_run(failed: Op) -> bool:
-    """Return True if a failed operation is a command that did run, and so may have had an effect."""
-    return bool((failed.value.get("evidence") or {}).get("ran"))
+    """Return True if a failed operation may have had an effect: a command that did run, or a stop that had to kill."""
+    evidence = failed.value.get("evidence") or {}
+    return has_killed_nodes(evidence) if failed.f == "stop" else bool(evidence.get("ran"))
 
 
 def _injection_to_line(invoke: Op, completion: Op, start_ns: int, fault: Fault) -> dict[str, Any]:
@@ -90,8 +91,9 @@ def _injection_to_line(invoke: Op, completion: Op, start_ns: int, fault: Fault) 
         del line["at"]
         timing = {"when": f"{point['when']} on {point['node']}", "from": format_time(point["armed_s"]), "times": 1, "since": point["since"]}
         line = {**timing, **({"after": format_time(point["held_s"])} if point["held_s"] else {}), **line}
-    # A replay counts `for` from the crash, so the stall before that is no part of it.
-    return {**line, **params, "began_ns": completion.time if get_stalls(completion.value) else invoke.time}
+    if completion.type == FAIL and invoke.f == "stop":  # it has killed its nodes, and started them again without a heal
+        params |= {"force": True, "for": format_time((completion.time - invoke.time) / 1e9)}
+    return {**line, **params, "began_ns": invoke.time}
 
 
 def _arm_by_cause(line: dict[str, Any], lines: Mapping[int, dict[str, Any]]) -> None:
@@ -108,4 +110,4 @@ def _set_duration(lines: dict[int, dict[str, Any]], heal_value: Any, time: int) 
     healed = heal_value.get("of") if isinstance(heal_value, dict) else None
     for index, line in lines.items():
         if healed in (index, "all") and "for" not in line:
-            line["for"] = format_time(max(0, time - line["began_ns"]) / 1e9)
+            line["for"] = format_time((time - line["began_ns"]) / 1e9)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import statistics
 from collections.abc import Collection
 
-from splitbrain.harness.check.stalls import get_stalls
+from splitbrain.harness.check.stalls import has_tried_stall
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.service import is_read_only_txn
 
@@ -41,7 +41,7 @@ class FailoverTimer:
                 self._struck_ns = None
         elif op.type == INVOKE:
             self._invoked_ns[op.process] = op.time
-        elif get_stalls(op.value):  # nobody knows when in its stall the primary fell silent
+        elif has_tried_stall(op.value):  # nobody knows when in its stall the primary fell silent
             return
         elif op.type == OK and op.f in DEPOSING_FAULTS and op.value.get("target") in PRIMARY_SELECTORS and self._struck_ns is None:
             self._struck_ns, self._struck_by = self._invoked_ns[op.process], op.process

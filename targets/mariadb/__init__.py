@@ -150,6 +150,10 @@ class Mariadb(SqlDatabase):
         """Return the recipe with Debian's packages."""
         return start.RECIPE
 
+    def explain_manual_restart(self) -> str:
+        """Galera restarts by itself only if all members have saved the same view, and a clean shutdown deletes that."""
+        return "a Galera cluster whose members have all left may need an operator" if self.opt["topology"] == "galera" else ""
+
     async def find_unsupported_variants(self, access: Access) -> Sequence[str]:
         """Leave out savepoints on Galera, or if that cannot be ruled out: a rollback to one has made a member leave its cluster."""
         with contextlib.suppress(*REQUEST_ERRORS):

@@ -56,7 +56,7 @@ class ScheduleCluster(NamedTuple):
     elections   whether the system elects a primary; if so, random schedules begin with a failover
     services    services that do not run the target, but that random faults should hit too -> whether they may be stopped
     hazards     what faults could destroy there
-    unpromised  effect -> why the system need not survive it; such faults are injected only if they are named
+    unpromised  effect or fault -> why the system need not survive it; such faults are injected only if they are named
     is_copy     it is a disposable copy of a Compose project; random faults then begin with a blackout
     has_controllers  some of the target's nodes hold no data
     hooks       those of "membership" and "maintenance" that the target declares

@@ -491,6 +491,10 @@ class Target:
         """
         return {}
 
+    def explain_manual_restart(self) -> str:
+        """Return why the system may need an operator after its nodes have left one by one, or "". The default then avoids that."""
+        return ""
+
     def explain_write_loss(self) -> str:
         """Return why these settings may lose acknowledged writes, or "". A sweep's anomalies after a restart then give unknown."""
         return next((row.says for row in self.promises if row.loses_writes and row.applies(self.settings())), "")
