@@ -128,7 +128,7 @@ def test_mix_leaves_out_what_the_store_does_not_promise(tmp_path):
     from splitbrain.harness.core.protocols.fault_backend import Mechanism
 
     mechanisms = {effect: Mechanism(effect) for effect in ("process", "disk:power")}
-    for survives, faults in (("kill", {"kill"}), ("power", {"kill", "power"})):
+    for survives, faults in (("kill", {"stop", "kill"}), ("power", {"stop", "kill", "power"})):
         plan = plan_store(tmp_path, KEY_VALUE, ["default"], survives=survives)
         plan.time_limit = 600
         assert set(set_up(plan).schedule(["n1"], mechanisms=mechanisms).asked) == faults

@@ -48,8 +48,8 @@ async def _hold(backend: DiskFaultBackend, token: str, nodes: Sequence[str], wha
         if any(stall["held"] for stall in stalls.values()):
             await asyncio.sleep(seconds)
             break
-    stalls = (await backend.ask("stall_finish", token=token))["nodes"]
-    for stall in stalls.values():
+    finished: dict[str, NodeStall] = (await backend.ask("stall_finish", token=token))["nodes"]
+    for stall in finished.values():
         if not stall["held"]:
             stall.setdefault("why", MISSES[what])
-    return stalls
+    return finished
