@@ -235,7 +235,7 @@ def _describe_episodes(results: Results) -> Iterator[str]:
         if lacks_only_time(row):
             sentence += ", which found nothing, but were too short for a verdict"
         elif row.valid is True and not row.findings:
-            sentence += ", which found nothing"
+            sentence += ", which found nothing else" if row.lost else ", which found nothing"
         if "needed_s" in facts:
             sentence += f"; --nemesis default --time-limit {facts['needed_s']} plays all"
         yield sentence
