@@ -49,7 +49,7 @@ class _PowerCuts:
 
     every  all of them
     total  those after which no replica had power
-    lone   those that spared only replicas which were down, cut off or catching up
+    lone   those that spared only replicas which were down, cut off or catching up before the others were back
     """
 
     def __init__(self, case: Case, verdict: Verdict, recorded: RecordedRisks, replicas: Sequence[str]) -> None:
@@ -68,9 +68,11 @@ class _PowerCuts:
                 continue
             acting = [suspect for suspect in suspects if suspect.can_act(cut.start, cut.certain[0])]
             unpowered = {node for suspect in acting if get_effect(suspect.fault) == POWER_EFFECT for node in suspect.struck}
+            back = max(suspect.until for suspect in acting if suspect.fault.invoked == cut.invoked)
+            overlapping = [suspect.fault for suspect in suspects if suspect.can_act(cut.start, back)]
             if unpowered.issuperset(replicas):
                 self.total.append(cut)
-            elif find_separated(struck, [suspect.fault for suspect in acting]).issuperset(replicas):
+            elif find_separated(struck, overlapping).issuperset(replicas):
                 self.lone.append(cut)
 
     def list_unexplained(self, cuts: Sequence[FaultInterval]) -> list[Write]:
@@ -155,7 +157,8 @@ def _judge_losses(case: Case, checker: Checker, verdict: Verdict, cuts: _PowerCu
         return _uphold(verdict, f"a power cut may lose writes, but that does not explain {found}")
     if beyond_total:
         return _withhold(
-            verdict, Reason(UNDECIDED, _state_loss(len(cuts.lost), unsynced, "the last replica in sync lost power"), hint=HINT)
+            verdict,
+            Reason(UNDECIDED, _state_loss(len(cuts.lost), unsynced, "some replicas lost power and the others were away"), hint=HINT),
         )
     statement = _state_loss(
         len(cuts.lost), unsynced, "all replicas lost power" if len(unsynced.nodes) > 1 else "its only replica lost power"

@@ -102,3 +102,9 @@ def test_a_record_that_was_overwritten_before_the_cut_is_not_excused(tmp_path, s
         run.add_call(33.3, 33.4, process, "poll", [["poll"]], node, result=[["poll", {"t": [[0, 0], [1, 3]]}]])
         run.add_call(33.5, 33.6, process, "poll", [["poll"]], node, result=[["poll", {}]])
     assert sb.check(run.store_as("log", tmp_path / "run")).results.checkers["log"]["valid"] is is_excused
+
+
+@pytest.mark.parametrize(("isolated_s", "valid"), [(20.5, "unknown"), (25, False)])
+def test_a_leader_that_fails_before_its_unpowered_followers_are_back_leaves_no_replica_in_sync(tmp_path, isolated_s, valid):
+    run = simulate((15, 20), nodes=["n2", "n3"]).inject("partition", isolated_s, 27, **isolate("n1"))
+    assert check(run, tmp_path).valid == valid
