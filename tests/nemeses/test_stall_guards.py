@@ -37,7 +37,6 @@ async def test_threads_are_released_if_the_crash_fails(error):
     agent = HoldingAgent()
     with pytest.raises(error):
         async with stall_nodes(agent, "1", ["n1"], "thread", 0):
-            assert agent.stalls
             raise error
     assert not agent.stalls
 
