@@ -34,7 +34,11 @@ from tests.targets.kafka_recording import BROKER_ID, PASSWORD, Recording, run_br
 
 ANSWERS = Path(__file__).with_name("kafka_answers.json.gz")
 TIMEOUT_S = 30.0
-NEEDS_BROKER = [pytest.mark.cluster, pytest.mark.skipif(not os.environ.get("KAFKA_HOME"), reason="needs a Kafka release in KAFKA_HOME")]
+NEEDS_BROKER = [
+    pytest.mark.cluster,
+    pytest.mark.slow,
+    pytest.mark.skipif(not os.environ.get("KAFKA_HOME"), reason="needs a Kafka release in KAFKA_HOME"),
+]
 
 
 class Run:
