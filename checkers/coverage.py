@@ -39,6 +39,7 @@ from splitbrain.harness.clusters.backends.damaged_files import damaged_in
 from splitbrain.harness.core.aliases import format_exclusions, format_name_list
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions, read_declared_conditions
+from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.protocols.schedule import EPISODE_FACTS, EPISODES_EVENT
 from splitbrain.harness.core.util.formatting import format_times
 from splitbrain.harness.core.verdict import CUT_SHORT, Reason, Verdict
@@ -109,6 +110,7 @@ class Coverage:
         if commands := list_commands(intervals):
             facts["commands"] = commands
         facts |= _account_for_episodes(faults, context)
+        facts |= _account_for_places(context)
         declared = read_declared_conditions(context.events)
         # The reason for a missed crash point also explains why its fault was never exercised.
         missed_points = [event for event in idle_events if event.get("point")]
@@ -144,6 +146,14 @@ def _account_for_episodes(faults: dict[str, dict[str, Any]], context: CheckConte
         if facts["drawn"] and not facts["asked"] and not facts["why"]:
             facts["why"] = "no episode got that far"
     return {"episodes": {key: episodes[key] for key in EPISODE_FACTS if key in episodes}}
+
+
+def _account_for_places(context: CheckContext) -> dict[str, Any]:
+    """Return the rare file operations at which a node was crashed, and the others that were seen."""
+    places = next((event for event in context.events if event.get("event") == PLACES), None)
+    if places is None:
+        return {}
+    return {"places": {"tried": list(places["tried"]), "untried": [place for place in places["seen"] if place not in places["tried"]]}}
 
 
 def _list_limits(faults: dict[str, dict[str, Any]], idle_events: Sequence[dict[str, Any]]) -> Iterable[Reason]:

@@ -38,6 +38,7 @@ from splitbrain.harness.check.signature import get_signature
 from splitbrain.harness.check.statements import annotate_statements
 from splitbrain.harness.check.stray_load import discard_if_load_strayed
 from splitbrain.harness.check.tie_note import note_tie
+from splitbrain.harness.check.tracing_harm import discard_if_tracing_harmed
 from splitbrain.harness.check.user_checkers import add_user_reports, add_user_rules
 from splitbrain.harness.check.verify import check_conforming, find_misfit
 from splitbrain.harness.core.errors import SplitbrainError, UsageError, summarize_error
@@ -152,6 +153,7 @@ def check_case(case: Case, request: CheckRequest) -> Results:
 
         verdicts = excuse_power_loss(case, request, deciding_checkers, verdicts)
     verdicts = discard_if_tracer_lost(verdicts, context.events)
+    verdicts = discard_if_tracing_harmed(verdicts, context)
     verdicts = withdraw_after_discard(verdicts, history, context.events)
     verdicts |= check_dead_answers(history, context)
     if context.is_run:

@@ -25,6 +25,7 @@ from splitbrain.harness.check.fixes import AVAILABILITY_TYPES
 from splitbrain.harness.check.inside import get_period, locate_period
 from splitbrain.harness.check.intervals import (
     FaultInterval,
+    describe_point,
     format_fault_phrase,
     get_affected_nodes,
     get_struck_nodes,
@@ -163,15 +164,19 @@ def _add_episodes(happened: Happened, candidates: Sequence[FaultInterval], last:
 
 def _describe_play(play: Play, last: int, run: RunRecord) -> Episode:
     """Describe an episode with the faults that had begun by a position: `n1 (primary) isolated`."""
-    names = []
+    names, places = [], {}
     for fault in play.faults:
         if fault.invoked > last:
             break
         name, struck = name_fault(fault, run.faults.node_count), sorted(get_struck_nodes(fault.value))
         if len(struck) == 1 and struck[0] in run.faults.list_hit_primaries(fault) and name.startswith(f"{struck[0]} "):
             name = name.replace(" ", " (primary) ", 1)
+        if "point" in fault.value:
+            place = describe_point(fault.value)
+            name = f"{name} {place}"
+            places[name] = place
         names.append(name)
-    return Episode(play.name, round(play.start / 1e9, 1), None if play.end == inf else round(play.end / 1e9, 1), names)
+    return Episode(play.name, round(play.start / 1e9, 1), None if play.end == inf else round(play.end / 1e9, 1), names, places)
 
 
 def _weigh_downtimes(results: Results, nodes: Sequence[str], run: RunRecord) -> None:

@@ -79,7 +79,7 @@ def format_fault_phrase(fault: FaultInterval) -> str:
     start, until = f"{fault.start / 1e9:.1f}", f"{fault.end / 1e9:.1f} s" if fault.end is not None else ""
     when = f"{start} to {until}" if until else f"from {start} s on"
     links = _format_links(fault)
-    location = f"{links} {_describe_point(fault.value)}".strip() if links else describe_value(fault.value)
+    location = f"{links} {describe_point(fault.value)}".strip() if links else describe_value(fault.value)
     return f"{DISPLAY_NAMES.get(fault.kind, fault.kind)} {location} ({when})".replace("  ", " ")
 
 
@@ -269,16 +269,19 @@ def describe_value(value: Any) -> str:
         parts.append(", ".join(links[:6]) + (f" and {len(links) - 6} more" if len(links) > 6 else ""))
     elif nodes := value.get("nodes"):
         parts.append("of " + ", ".join(nodes))
-    return " ".join([*parts, _describe_point(value)]).strip()
+    return " ".join([*parts, describe_point(value)]).strip()
 
 
-def _describe_point(value: dict[str, Any]) -> str:
+def describe_point(value: dict[str, Any]) -> str:
     """Format the crash point or the stall at which a fault was injected, or return ""."""
     point = value.get("point")
     if not isinstance(point, dict):
         return describe_stall(value)
     says = str(point.get("says", ""))
-    return says.removesuffix(f" on {point.get('node')}") if value.get("nodes") == [point.get("node")] else says
+    location = says.removesuffix(f" on {point.get('node')}")
+    if value.get("nodes") == [point.get("node")]:
+        return location
+    return f"while {point['node']} was held {location}" if "place" in point else says
 
 
 def get_affected_nodes(value: Any) -> frozenset[str]:

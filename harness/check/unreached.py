@@ -13,6 +13,7 @@ from splitbrain.harness.check.intervals import FaultInterval
 from splitbrain.harness.check.stalls import get_stalls
 from splitbrain.harness.core.not_leader import LEADER_READS_EVENT
 from splitbrain.harness.core.protocols.fault_backend import NO_STALLS
+from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.reach import REACH_EVENT, SUBJECTS, Reach, Unreached
 from splitbrain.harness.store.logs import RunLogs, ServiceLines
 from splitbrain.harness.store.results import Results
@@ -54,6 +55,7 @@ def _find_satisfied(results: Results, events: Events) -> set[str]:
     """Return the subjects that the load has reached, or that do not apply to the system as the run has seen it."""
     by_f = (results.checkers.get("stats", {}).get("facts") or {}).get("by_f") or {}
     is_missed = {
+        PLACES: not any(event["event"] == PLACES and (event["tried"] or not event["seen"]) for event in events),
         "deletes": not any(by_f.get(f, {}).get("ok") for f in DELETING_OPS),
         "group": may_hide_failovers(events),
         "other-groups": any(event["event"] == GROUPS_EVENT and event["count"] > 1 for event in events),

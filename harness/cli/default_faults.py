@@ -7,6 +7,7 @@ from pathlib import Path
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT
 from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.store.events import read_events
@@ -20,7 +21,7 @@ def separate_exclusions(plan: Plan) -> None:
         return
     wanted = [name for name in plan.nemesis if not name.startswith("-")]
     for name in excluded:
-        if name not in list_registered("faults"):
+        if name not in (*list_registered("faults"), PLACES):
             raise UsageError(
                 f"--nemesis leaves out the unknown fault {name!r}", way_out=f"available: {', '.join(list_registered('faults'))}"
             )

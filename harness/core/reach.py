@@ -15,6 +15,7 @@ SUBJECTS = {
     "power": "no power cut",
     "stop": "no clean shutdown",
     "held-syncs": "no power cut during a sync",
+    "places": "no crash at a rare file operation",
     "membership": "no membership change",
     "maintenance": "no maintenance action",
     "deletes": "no deletes",

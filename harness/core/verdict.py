@@ -60,13 +60,17 @@ class Wrote(msgspec.Struct):
     text: str
 
 
-class Episode(msgspec.Struct):
-    """An episode of the schedule, as it was played once. `faults` are those that had begun by the moment in question, in order."""
+class Episode(msgspec.Struct, omit_defaults=True):
+    """An episode of the schedule, as it was played once. `faults` are those that had begun by the moment in question, in order.
+
+    `places` maps those of them that came at a crash point to that point.
+    """
 
     name: str
     from_s: float
     to_s: float | None
     faults: list[str]
+    places: dict[str, str] = {}
 
 
 class Happened(msgspec.Struct, omit_defaults=True):

@@ -15,10 +15,12 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
 from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EPISODES_EVENT
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Episode
+from splitbrain.harness.experiments.pinned_places import pin_places
 from splitbrain.harness.experiments.reductions import EpisodeCase, ShrinkCase, Variant
 from splitbrain.harness.experiments.relative_lines import Line, follows_primary, name_line, name_numbered_lines, remove_lines
 from splitbrain.harness.history.read import read_history
@@ -68,7 +70,9 @@ def list_relative_cases(plan: Plan, schedule: str, folder: Path, results: Result
     base = ShrinkCase(plan, source.lines, is_relative=True)
     if plays := [play for play in plays if play.name in source.episodes]:
         base = _fix_failover_time(base, events).with_changes(healthy=min(plan.healthy, MAX_HEALTHY_S))
-        return _list_episode_cases(base, source, plays, _list_suspects(results, anomaly))
+        has_places = any(event["event"] == PLACES for event in events)
+        faults = fault_intervals(read_history(folder / "history.jsonl")) if has_places else []
+        return _list_episode_cases(base, source, plays, _list_suspects(results, anomaly), faults)
     if not follows_primary(source.lines):
         return []
     nearby = _select_nearby_lines(source.lines, fault_intervals(read_history(folder / "history.jsonl")), results)
@@ -129,7 +133,9 @@ def _list_suspects(results: Results, anomaly: str) -> list[Episode]:
     return [episode for happened in moments for episode in happened.episodes]
 
 
-def _list_episode_cases(base: ShrinkCase, source: Source, plays: Sequence[_Play], suspects: Sequence[Episode]) -> list[Variant]:
+def _list_episode_cases(
+    base: ShrinkCase, source: Source, plays: Sequence[_Play], suspects: Sequence[Episode], faults: Sequence[FaultInterval]
+) -> list[Variant]:
     """Return cases with the likeliest episode, with it and its predecessor, with each other suspect, and with all that were played."""
     positions = [position for suspect in suspects if (position := _locate_play(plays, suspect)) is not None]
     groups = [[plays[position]] for position in list(dict.fromkeys(positions))[:MAX_SUSPECTS]]
@@ -140,7 +146,8 @@ def _list_episode_cases(base: ShrinkCase, source: Source, plays: Sequence[_Play]
         names = tuple(dict.fromkeys(play.name for play in group))
         needed_s = math.ceil(PLAYS_PER_RUN * sum(play.to_s - play.from_s for play in group))
         case = base.with_changes(time_limit=min(base.plan.time_limit, max(float(needed_s), base.plan.time_limit / 3)))
-        case = case._replace(episodes=[source.episodes[name] for name in names])
+        played = [fault for fault in faults if group[0].from_s <= fault.start / 1e9 <= group[-1].to_s]
+        case = case._replace(episodes=[pin_places(source.episodes[name], played) for name in names])
         cases.setdefault(names, Variant(_describe_episodes(names), case))
     return list(cases.values())
 

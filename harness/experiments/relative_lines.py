@@ -16,7 +16,7 @@ from typing import Any
 from splitbrain.harness.core.durations import is_time
 
 Line = Mapping[str, Any]
-TRIGGER_KEYS = ("at", "every", "when", "after", "from", "times")
+TRIGGER_KEYS = ("at", "every", "when", "after", "from", "times", "optional")
 TIMING_KEYS = ("until", "linger", "for", "max_outage", "max-outage", "max_latency", "max-latency", "max_loss", "max-loss", *TRIGGER_KEYS)
 _EVENT = re.compile(r"(?<![\w-])([A-Za-z][\w-]*) (?:begins|heals|ends|done)\b")
 _NUMBERED_EVENT = re.compile(r"\bline (\d+) (?=begins|heals|ends|done)")

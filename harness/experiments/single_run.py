@@ -39,9 +39,11 @@ from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.kinds import RunReport, make_report
 from splitbrain.harness.run.commands import announce_commands
 from splitbrain.harness.run.fault_notices import confirm_named_faults
+from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.setup import Setup, set_up
 from splitbrain.harness.run.supervise import ProcessExit, supervise
+from splitbrain.harness.run.tracing import read_start_failure
 from splitbrain.harness.store.crashes import SweepSettings
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import mask_files, replace_file
@@ -203,16 +205,43 @@ def _restore_run(plan: Plan, sweep: SweepSettings | None, masked: set[str], quie
 
 
 def run_plan(
-    plan: Plan, quiet: bool = False, allow_commands: bool = True, confirmed: bool = False, decision: Decision | None = None
+    plan: Plan,
+    quiet: bool = False,
+    allow_commands: bool = True,
+    confirmed: bool = False,
+    decision: Decision | None = None,
+    discard_copy: Callable[[], None] = lambda: None,
 ) -> RunEnd:
     """Complete a run with a history. If `allow_commands` is false, a schedule with commands is shown and refused.
 
     `decision` is the one that made the plan. The run revises it if the system was not ready to be surveyed.
+    If the nodes do not start under a tracer that the run can do without, it is made again, after `discard_copy`.
     """
     setup = set_up(plan)
     announce_commands(setup, allow_commands)
     confirm_named_faults(setup, confirmed)
-    return complete_run(HistoryRun(setup, quiet, confirmed, decision))
+    end = complete_run(HistoryRun(setup, quiet, confirmed, decision))
+    untraced = give_up_tracing(end)
+    if not untraced:
+        return end
+    discard_copy()
+    first_copy, admission = plan.copy, msgspec.structs.replace(plan.admission, untraced=untraced)
+    plan = msgspec.structs.replace(plan, admission=admission, copy=None, reuse_images=True)
+    with provide_copy(plan):
+        if plan.copy is not None and first_copy is not None:  # the survey has added to its notes
+            plan.copy = msgspec.structs.replace(plan.copy, notes=first_copy.notes)
+        return complete_run(HistoryRun(set_up(plan), quiet, confirmed, decision))
+
+
+def give_up_tracing(end: RunEnd) -> str:
+    """If a run's nodes did not start under the tracer, say so, remove its folder, and return the reason. Otherwise return ""."""
+    if end.exit_code != EXIT_USAGE or end.is_interrupted:
+        return ""
+    why = read_start_failure(end.folder)
+    if why:
+        _say(escape_lines(f"note: {why}; starting again without tracing"))
+        shutil.rmtree(end.folder, ignore_errors=True)
+    return why
 
 
 def _say(line: str) -> None:

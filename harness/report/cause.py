@@ -161,7 +161,11 @@ def _describe_episode(episode: Episode) -> str:
     when = f"from {episode.from_s:.1f} s on" if episode.to_s is None else f"{episode.from_s:.1f} to {episode.to_s:.1f} s"
     faults = list(episode.faults)
     if len(faults) > MAX_EPISODE_FAULTS:  # the first ones set the scene, and the last ones led to the violation
-        faults[2:-2] = [format_count(len(faults) - 4, "more fault")]
+        omitted = format_count(len(faults) - 4, "more fault")
+        # Any of the places may be the bug, so none is left out.
+        if places := dict.fromkeys(episode.places[fault] for fault in faults[2:-2] if fault in episode.places):
+            omitted += f" ({', '.join(places)})"
+        faults[2:-2] = [omitted]
     return f"the episode {episode.name} ({when}): {', then '.join(faults)}"
 
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.util.formatting import format_count
 
 MAX_BRIEF_NAMES = 2
 
@@ -31,3 +32,14 @@ def describe_episodes(facts: Mapping[str, Any], is_brief: bool = False) -> str:
     if left_out := facts["left_out"]:
         sentences.append(f"left out: {format_exclusions(left_out.items())}")
     return "; ".join(sentences)
+
+
+def describe_places(coverage: Mapping[str, Any]) -> str:
+    """Say at how many of the rare file operations that a run saw it crashed a node; "" if it did not look for any."""
+    if "places" not in coverage:
+        return ""
+    tried = len(coverage["places"]["tried"])
+    seen = tried + len(coverage["places"]["untried"])
+    if not seen:
+        return "no file operation was seen in the nodes' data folders"
+    return f"nodes were crashed at {tried} of the {format_count(seen, 'rare file operation')} seen"

@@ -36,7 +36,7 @@ from splitbrain.harness.report.advice import (
 from splitbrain.harness.report.broken_containers import describe_broken_containers
 from splitbrain.harness.report.cause import LOG_LABEL, describe_cause, describe_multiple_primaries
 from splitbrain.harness.report.crashes import LAST_FAULT_LABEL, describe_last_fault
-from splitbrain.harness.report.episodes import describe_episodes
+from splitbrain.harness.report.episodes import describe_episodes, describe_places
 from splitbrain.harness.report.example import describe_example, get_missing_item
 from splitbrain.harness.report.expectation import describe_checked, describe_expected, describe_failure, format_model, hint_at_options
 from splitbrain.harness.report.failures import isolate_failure
@@ -421,6 +421,7 @@ def _describe_coverage(results: Results) -> Iterator[Part]:
     if coverage:  # a history file has none
         yield "faults", _describe_injected_faults(results)
     yield "episodes", describe_episodes(coverage.get("episodes") or {})
+    yield "places", describe_places(coverage)
     yield "not tested", format_exclusions(_list_untested_faults(coverage))
     yield "scope", _describe_untested_application(coverage)
     yield "not exercised", "; ".join(coverage.get("not_exercised") or ())

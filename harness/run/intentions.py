@@ -8,11 +8,13 @@ import msgspec
 
 from splitbrain.harness.core.protocols.conditions import EVENT as CONDITIONS
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions
+from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.protocols.shards import list_shards
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.reach import REACH_EVENT, Reach
 from splitbrain.harness.run.reach import describe_reach
 from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.run.tracing import explain_default_without_places
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.resolve import list_other_workloads
 
@@ -28,6 +30,8 @@ def record_intentions(events: EventLog, setup: Setup, workload: Workload, driver
         events.emit("fixed-load", {})
     events.emit("other-workloads", {"names": list_other_workloads(setup.load_target, workload.name)})
     reach = describe_reach(setup.target, setup.plan, member_count, driver.passed_over)
+    if "kill" in driver.asked and driver.episodes and not setup.plan.failure and setup.target.network is None:
+        reach.steps[PLACES] = driver.untraced or explain_default_without_places(setup.plan) or "--nemesis default, with more time"
     if setup.application is not None:
         reach = Reach()  # its steps lead to code of the database, which is not under test
     events.emit(REACH_EVENT, msgspec.to_builtins(reach))

@@ -81,6 +81,7 @@ from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.run.snapshot_watcher import SnapshotWatcher, list_snapshot_texts
 from splitbrain.harness.run.stalls import watch_stalls
 from splitbrain.harness.run.stray_load import StrayLoadWatch
+from splitbrain.harness.run.tracing import count_places
 from splitbrain.harness.run.write_sampler import WritePool, WriteSampler, can_sample
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.files import write_schedule
@@ -196,7 +197,8 @@ class LoadDriver:
         try:
             async with store_calls(self.plane, self.folder, self.events.now) if driver.recorded_calls else contextlib.nullcontext():
                 async with self.application.probe_database() if self.application else contextlib.nullcontext():
-                    await self._run_load(interpreter, driver)
+                    async with count_places(driver, self.events):
+                        await self._run_load(interpreter, driver)
                     await self._run_unless_hurried(partial(self._settle, interpreter))
                 if not await self._run_unless_hurried(partial(self._run_final_reads, interpreter)):
                     self.final.record_interruption()

@@ -14,17 +14,19 @@ import contextlib
 import os
 import signal
 import sys
-from collections.abc import Awaitable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
+from splitbrain.harness.check.tracing_harm import find_refused_sudo
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.behind import list_application_nodes, qualify_options
-from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, LostError, ProtectionError, SetupError, format_error
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, LostError, ProtectionError, SetupError, format_error
 from splitbrain.harness.core.node_roles import get_non_target_nodes, make_target_site
 from splitbrain.harness.core.node_roles import list_serving_nodes as serving_nodes
 from splitbrain.harness.core.protocols.cluster import Caps, ClusterSpec
 from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.protocols.points import OPTIONAL_POINT_EFFECT, TRACED, TRACED_START_FAILED
 from splitbrain.harness.core.protocols.target import Access, Node, Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.readiness import await_ready, await_recovery, find_still_down, retry_hook, run_while_majority_lives
@@ -47,6 +49,7 @@ from splitbrain.harness.run.risks import record_risks
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.run.status_sampler import sample_statuses
 from splitbrain.harness.run.steps import read_steps
+from splitbrain.harness.run.tracing import check_traced_start
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.harness_log import start_log
 from splitbrain.harness.store.resolve import check_fit
@@ -66,6 +69,10 @@ def orchestrate_run(setup: Setup, folder: Path, run_id: str, quiet: bool, decisi
         return runner.run(_Orchestrator(setup, folder, run_id, quiet, decision).run())
 
 
+class _TracedStartFailed(Exception):
+    """The run's caller is to make it again without tracing. If that was not the cause, the user gets the error then."""
+
+
 class _Orchestrator:
     """The state of one run, from the start of its cluster to its removal.
 
@@ -73,6 +80,7 @@ class _Orchestrator:
     interrupted  a signal has arrived, so the next one exits at once
     holding      the run is over, and the cluster is only kept up for --keep
     came_up      the cluster was created, so an error must say what became of it
+    tries_tracing  the nodes are being started under a tracer that the run could do without
     """
 
     def __init__(self, setup: Setup, folder: Path, run_id: str, quiet: bool, decision: Decision | None = None) -> None:
@@ -108,6 +116,7 @@ class _Orchestrator:
             via=plan.via,
             application=setup.application,
         )
+        self.tries_tracing = OPTIONAL_POINT_EFFECT in spec.needs
         self.cluster = setup.cluster(spec)
         self.running = Running(self.target, self.cluster, self.access)
 
@@ -120,11 +129,15 @@ class _Orchestrator:
         setup_error: SetupError | None = None
         try:
             async with self.view.display():
-                await self._bring_cluster_up()
-                async with collect_assertions(self.cluster, self.events, self.folder):
-                    await self._run_phases()
+                with self._suspect_tracing():
+                    await self._bring_cluster_up()
+                    async with collect_assertions(self.cluster, self.events, self.folder):
+                        await self._run_phases()
             if self.plan.keep and not self.interrupted and self.cluster.holds:
                 await self._hold()
+        except _TracedStartFailed as failure:
+            self.events.emit(TRACED_START_FAILED, {"says": f"the traced start failed: {failure}"})
+            code = EXIT_USAGE
         except LostError as error:
             self.events.emit("lost", {"says": error.seen})
             print(format_error(str(label_nodes_in_error(error, self.view.names))), file=sys.stderr, flush=True)
@@ -137,6 +150,16 @@ class _Orchestrator:
             if setup_error is not None and self.came_up:  # the message must say what happened to the cluster, not what was planned
                 setup_error.left = "; ".join(part for part in (setup_error.left, outcome) if part)
         return EXIT_INTERRUPTED if self.interrupted else code
+
+    @contextlib.contextmanager
+    def _suspect_tracing(self) -> Iterator[None]:
+        try:
+            yield
+        except (SetupError, LostError) as error:
+            if not self.tries_tracing:
+                raise
+            problem = SetupError(find_refused_sudo(self.folder / "logs", self.events.seen) or error.seen)
+            raise _TracedStartFailed(label_nodes_in_error(problem, self.view.names).seen) from error
 
     def _print_warning(self, event: Mapping[str, Any]) -> None:
         """Print a new warning immediately, even with --quiet: it may be a reason to interrupt the run."""
@@ -228,6 +251,10 @@ class _Orchestrator:
             self._announce_unused_nodes(routes.entry.proxies)
         reading = record_risks(self.setup, self.access(serving[0]), self.events.emit)
         await self._run_with_deadline(UP_LIMIT_S, reading, "the settings were not read")
+        if self.tries_tracing:
+            check_traced_start(self.folder / "logs", self.events.seen)
+            self.events.emit(TRACED, {})
+            self.tries_tracing = False
         workload = self.setup.make_workload(load_nodes, self.run_id)
         self.events.emit("clients", {"threads": workload.context.concurrency, "rate": plan.rate, "op_timeout_s": plan.op_timeout})
         # Either execute the plan's script of steps, or drive load and faults.

@@ -20,7 +20,7 @@ from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.primary_support import can_name_primary, explain_no_primary
 from splitbrain.harness.core.protocols.capabilities import CasRegister, Directed, client_of, missing, own_name
 from splitbrain.harness.core.protocols.cluster import Cluster
-from splitbrain.harness.core.protocols.points import POINT_EFFECT
+from splitbrain.harness.core.protocols.points import OPTIONAL_POINT_EFFECT, POINT_EFFECT
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.shards import list_shards
 from splitbrain.harness.core.protocols.target import Access, PlannedLoad, Target, get_failover_time, node_names
@@ -36,6 +36,7 @@ from splitbrain.harness.run.operator_faults import find_reservations, list_hooks
 from splitbrain.harness.run.snapshot_watcher import check_snapshot_condition, transfers_snapshots
 from splitbrain.harness.run.status_sampler import list_invariants
 from splitbrain.harness.run.steps import read_steps
+from splitbrain.harness.run.tracing import explain_default_without_places, explain_untraced
 from splitbrain.harness.store.crashes import SweepSettings, read_crash
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import (
@@ -157,6 +158,7 @@ class Setup(NamedTuple):
             allowed=plan.allowed_faults,
             chosen=plan.chosen_faults,
             excluded=plan.excluded_faults,
+            tried_places=plan.tried_places,
             round_limit_s=plan.round_limit if plan.is_measured_in_episodes and not self.target.fixed_load else 0.0,
         )
         if plan.failure and plan.has_only_default_faults:
@@ -182,6 +184,8 @@ class Setup(NamedTuple):
         if not plan.attach or plan.compose_files:  # a system that somebody needs must not lack a node until its next snapshot
             known["transfers_snapshots"] = transfers_snapshots(self.target)
         known["is_borrowed"] = plan.is_borrowed
+        known["untraced"] = explain_untraced(plan, self.target, self.cluster)
+        known["seeks_places"] = not explain_default_without_places(plan)
         known.setdefault("hazards", self.hazards)
         return find("schedules", "driver")(request, ScheduleCluster(nodes, is_copy=bool(plan.compose_files), **known))
 
@@ -331,6 +335,11 @@ def _check_schedule(setup: Setup, driver: Any) -> frozenset[str]:
             other = "pause" if "process" in setup.target.unpromised() else "kill"
             raise UsageError(f"{setup.target.name} cannot be tested with the fault {name}: {why}", way_out=f"use --nemesis {other}")
     effects: frozenset[str] = driver.effects
+    if OPTIONAL_POINT_EFFECT in effects:
+        return effects
+    has_own_points = any(line.point and not line.loose for line in driver.lines)
+    if has_own_points and POINT_EFFECT not in effects:
+        raise UsageError(f"the schedule's crash points need traced nodes: {driver.untraced}", way_out="--nemesis default runs without them")
     if POINT_EFFECT in effects:
         check_points_supported(plan, setup.cluster)
     if POINT_EFFECT in effects and plan.compose_files:

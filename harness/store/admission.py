@@ -23,6 +23,7 @@ class Admission(msgspec.Struct, frozen=True):
     roles               those that the survey has found for the data nodes
     without_data        the containers that `topology` counts as data nodes, although the survey has found that they store nothing
     controller          the container of `Survey.controller`
+    untraced            how a start under the tracer has failed, so that this run does without it
     """
 
     inspected: bool = False
@@ -37,3 +38,4 @@ class Admission(msgspec.Struct, frozen=True):
     roles: tuple[str, ...] = ()
     without_data: tuple[str, ...] = ()
     controller: str = ""
+    untraced: str = ""

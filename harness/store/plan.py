@@ -111,6 +111,8 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     project_directory: str = ""
     named_path: str = ""  # the folder or single file that `compose` named, for which Compose may choose other `compose_files`
     failure: str = ""  # for a row of an assessment: the only episode of the default (harness/run/failures.py)
+    crash_places: bool = True  # the default crashes nodes at rare file operations; false in the plans of earlier releases
+    tried_places: dict[str, int] = {}  # for a run of a search: how often its earlier runs have crashed a node at each place
 
     @property
     def attach(self) -> Attach:
@@ -264,6 +266,7 @@ def plan_from_mapping(mapping: dict[str, Any], source: str) -> Plan:
         given.setdefault("full_final_wait", not is_listed_default)
     if "check_memory_mb" in given:  # a stored plan lists every key, so one without this key is from before frequent snapshots
         given.setdefault("frequent_snapshots", False)
+        given.setdefault("crash_places", False)
     for name in LIMITS:
         if type(given.get(name)) in (int, float):
             given[name] = str(given[name])

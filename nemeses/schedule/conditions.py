@@ -26,7 +26,7 @@ from typing import NamedTuple
 from splitbrain.harness.core.aliases import Aliases, resolve_name
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import FAIL, INFO, OK, Op
-from splitbrain.harness.core.protocols.points import Point
+from splitbrain.harness.core.protocols.points import Point, RareCall
 from splitbrain.harness.core.protocols.schedule import SNAPSHOT_TAKEN
 
 OUTCOMES = {"acknowledged": OK, "failed": FAIL, "unknown": INFO}
@@ -71,7 +71,7 @@ class CountCondition(NamedTuple):
 class PointCondition(NamedTuple):
     """The condition that one of the nodes selected by `on` reaches a point, at most `within_s` after the event `since` has armed it."""
 
-    point: Point
+    point: Point | RareCall
     on: str = ""
     since: ScheduleEvent | None = None
     within_s: float = math.inf

@@ -24,7 +24,7 @@ from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.conditions import FaultCondition
 from splitbrain.harness.core.protocols.fault import Fault, View, load_fault_class
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism
-from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, SYNC_CALLS, list_point_effects
+from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, OPTIONAL_POINT_EFFECT, SYNC_CALLS, list_point_effects
 from splitbrain.harness.core.protocols.schedule import EpisodeStage, ScheduleCluster, ScheduleRequest
 from splitbrain.harness.store.named_faults import list_named_faults, list_withheld_faults
 from splitbrain.nemeses.schedule import blackout
@@ -38,6 +38,7 @@ from splitbrain.nemeses.schedule.generator import schedule_generator, thread_nam
 from splitbrain.nemeses.schedule.line import Line, ScheduleContext, list_fallbacks, normalize_fault_name
 from splitbrain.nemeses.schedule.node_selectors import simplify_selector
 from splitbrain.nemeses.schedule.opening import min_time_limit
+from splitbrain.nemeses.schedule.place_tries import PlaceTries
 from splitbrain.nemeses.schedule.point_triggers import PointTriggers
 from splitbrain.nemeses.schedule.primary_needs import describe_primary_need
 from splitbrain.nemeses.schedule.random_values import OneOf, alternatives
@@ -74,6 +75,7 @@ class ScheduleDriver:
 
     def __init__(self, request: ScheduleRequest, cluster: ScheduleCluster) -> None:
         self.seed, self.time_limit_s, self.nodes = request.seed, request.time_limit_s, cluster.nodes
+        self.untraced, self._tries = cluster.untraced, PlaceTries(request.tried_places)
         nemesis = [name for name in request.nemesis if name not in DEFAULT_MIX_NAMES]
         self.faults = load_faults([*request.own, *nemesis])
         fault_names = [load_fault_class(name)().name for name in nemesis]  # a name may be a user's file: ./frost.py:Frost
@@ -231,7 +233,10 @@ class ScheduleDriver:
             raise UsageError(f"{path}: this system lacks what each of the episodes `requires`", way_out="use --nemesis default")
         self.left_out_episodes = {episode.name: missing[episode.path] for episode in listed if missing[episode.path]}
         self.left_out_episodes |= list_uninstalled_episodes(data, path, features, uninstalled)
-        self._note_refused_options(table for episode in listed for table in episode.tables)
+        tables = [table for episode in listed for table in episode.tables]
+        if path.parent == SHIPPED_FOLDER and "maintenance" not in cluster.hooks:  # a target without actions misses nothing
+            tables = [table for table in tables if table["fault"] != "maintenance"]
+        self._note_refused_options(tables)
         return self._read_lines(path), playable
 
     def _read_lines(self, path: Path) -> list[Line]:
@@ -294,9 +299,24 @@ class ScheduleDriver:
         """The effects that the schedule's faults need. Some must be known before the cluster is created."""
         effects = frozenset(self.faults[kind].effect for kind in self.asked if kind in self.clearance.permitted)
         effects |= {need for line in self.lines for need in self.faults[line.fault].needs(line.params)}
-        calls = [*self.recorded_calls, *(call for line in self.lines if line.point for call in line.point.point.calls)]
+        calls = [*self.recorded_calls, *_list_awaited_calls(line for line in self.lines if not line.is_optional)]
         calls += SYNC_CALLS if FAILED_CALL_EFFECT in effects and not self.recorded_calls else ()
-        return effects | list_point_effects(calls, bool(self.recorded_calls)) if calls else effects
+        optional_calls = _list_awaited_calls(line for line in self.lines if line.is_optional)
+        if calls:
+            return effects | list_point_effects([*calls, *optional_calls], bool(self.recorded_calls))
+        if optional_calls and not self.untraced:
+            return effects | list_point_effects(optional_calls) | {OPTIONAL_POINT_EFFECT}
+        return effects
+
+    @property
+    def place_episodes(self) -> list[str]:
+        """The names of the episodes that wait for rare calls."""
+        return [slot.episode.name for slot in self._slots if slot.episode.awaits_rare_calls(self._context)]
+
+    @property
+    def awaits_rare_calls(self) -> bool:
+        """Whether a line waits for any file operation that a node seldom makes."""
+        return any(line.awaits_rare_call for line in self.lines)
 
     @property
     def cuts_clients(self) -> bool:
@@ -385,7 +405,7 @@ class ScheduleDriver:
         """Return a worker for each thread, and create `triggers`, which the run must start if a line waits for a point."""
         active_faults: dict[int, Fault] = {}
         nodes_by_line: dict[str, list[str]] = {}
-        self.triggers = PointTriggers(self._own_lines, plane, view._replace(struck=nodes_by_line), self.seed)
+        self.triggers = PointTriggers(self._own_lines, plane, view._replace(struck=nodes_by_line), self.seed, self._tries)
         # Each episode has its own names for lines.
         scopes = [nodes_by_line] * len(self._own_lines)
         for slot in self._slots:
@@ -407,7 +427,8 @@ class ScheduleDriver:
             return None
         if self._is_one_failure:  # measuring may repeat the first episode
             stage = stage._replace(measures_failover=False)
-        return EpisodePlayer(self._slots, self._context, stage, self.is_single_round)
+        triggers = self.triggers if any(line.point for line in self.lines) else None
+        return EpisodePlayer(self._slots, self._context, stage, self.is_single_round, triggers)
 
     def recorded(self, ops: Iterable[Op], start_ns: int) -> str:
         """Return the text of schedule.toml: the faults that really happened."""
@@ -432,7 +453,7 @@ class ScheduleDriver:
         tried = {self.lines[index].fault for index in injected}  # the user has not written a shipped schedule, so only its faults matter
         never_tried = [
             {"line": index + 1, "fault": line.fault, "says": self._idle_reason(index, line, failures.get(index, ""))}
-            | ({"point": True} if line.point else {})
+            | ({"point": True} if line.point and not line.is_optional else {})
             for index, line in enumerate(self.lines)
             if index not in injected
             and not line.loose
@@ -477,6 +498,8 @@ class ScheduleDriver:
     def _idle_reason(self, index: int, line: Line, failure: str) -> str:
         if self.is_shipped and self._is_late(line):
             return f"the fault {line.fault} did not fit into --time-limit {self.time_limit_s:g}"
+        if line.is_optional:  # a replay may have dozens of them
+            return f"{_name_line(index, line)} did not reach `{line.when[0].text}`"
         description = _name_line(index, line)
         if line.point:
             outcome = f"its fault was not injected there: {failure}" if failure else self.triggers.misses.get(index, "it was never armed")
@@ -489,6 +512,10 @@ class ScheduleDriver:
             return f"{description} was due at {min(line.at):g} s, but the fault phase had already ended"
         at = f" at {min(line.at):g} s," if line.at else ""
         return f"{description} was due{at} after the time limit of {self.time_limit_s:g} s"
+
+
+def _list_awaited_calls(lines: Iterable[Line]) -> list[str]:
+    return [call for line in lines if line.point for call in line.point.point.calls]
 
 
 def _name_line(index: int, line: Line) -> str:

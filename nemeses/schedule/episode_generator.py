@@ -12,14 +12,18 @@ from splitbrain.harness.core.generators.core import PENDING, Answer, Context, Ge
 from splitbrain.harness.core.op import FACT, Op
 from splitbrain.nemeses.schedule.generator import ScheduleGenerator
 
-EPISODE_FACT = "episode"
+EPISODE_FACT, DISARMED_FACT = "episode", "episode-disarmed"
 
 
 class Cue(NamedTuple):
-    """The value of the fact that starts an episode: the generator of its lines, and what to call when they are over."""
+    """The value of the fact that starts an episode: the generator of its lines, and what to call when they are over.
+
+    If it `is_armed`, its crash points may still be hit, so it lasts at least until DISARMED_FACT.
+    """
 
     lines: ScheduleGenerator
     on_over: Callable[[], None]
+    is_armed: bool = False
 
 
 class EpisodeGenerator(Generator):
@@ -40,7 +44,7 @@ class EpisodeGenerator(Generator):
         if op is None or op is PENDING:
             return PENDING, self
         assert isinstance(successor, ScheduleGenerator)
-        return op, EpisodeGenerator(self.end, Cue(successor, self.cue.on_over))
+        return op, EpisodeGenerator(self.end, self.cue._replace(lines=successor))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         """Return the generator after an event, which may start or end an episode."""
@@ -48,13 +52,15 @@ class EpisodeGenerator(Generator):
             return self._continue_with(event.value)
         if self.cue is None:
             return self
+        if event.process == FACT and event.f == DISARMED_FACT:
+            return self._continue_with(self.cue._replace(is_armed=False))
         lines = self.cue.lines.update(ctx, event)
         if lines is self.cue.lines:
             return self
-        return self._continue_with(Cue(lines, self.cue.on_over))
+        return self._continue_with(self.cue._replace(lines=lines))
 
     def _continue_with(self, cue: Cue) -> EpisodeGenerator:
-        if cue.lines.is_active():
+        if cue.is_armed or cue.lines.is_active():
             return EpisodeGenerator(self.end, cue)
         # Unlike the successors of `op`, the result of an update is never discarded. So this is called exactly once.
         cue.on_over()

@@ -19,12 +19,14 @@ from itertools import count
 from random import Random
 from typing import Any, NamedTuple
 
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EpisodeStage
-from splitbrain.nemeses.schedule.episode_generator import EPISODE_FACT, Cue
+from splitbrain.nemeses.schedule.episode_generator import DISARMED_FACT, EPISODE_FACT, Cue
 from splitbrain.nemeses.schedule.episodes import Episode, iterate_round
 from splitbrain.nemeses.schedule.generator import schedule_generator
 from splitbrain.nemeses.schedule.line import ScheduleContext
+from splitbrain.nemeses.schedule.point_triggers import PointTriggers
 from splitbrain.nemeses.schedule.tempo import FailoverTimer, WriteMeter
 
 SECOND = 1_000_000_000
@@ -55,12 +57,21 @@ class Slot(NamedTuple):
 class EpisodePlayer:
     """Plays the episodes of one run. `context` has the failover time that the target states or, if it does not, an assumed one.
 
-    With `is_single_round`, it plays each episode once. `is_finished` says that it will begin no further fault.
+    With `is_single_round`, it plays each episode once, and then goes on with untried places.
+    `is_finished` says that it will begin no further fault.
     """
 
-    def __init__(self, slots: Sequence[Slot], context: ScheduleContext, stage: EpisodeStage, is_single_round: bool = False) -> None:
+    def __init__(
+        self,
+        slots: Sequence[Slot],
+        context: ScheduleContext,
+        stage: EpisodeStage,
+        is_single_round: bool = False,
+        triggers: PointTriggers | None = None,
+    ) -> None:
         self._slots, self._context, self._stage = slots, context, stage
         self._is_single_round = is_single_round
+        self._triggers = triggers
         self.is_last_episode = self._is_out_of_time = self.is_finished = False
         self._suspicion = ""
         self._instant = frozenset(name for name, fault in context.faults.items() if fault.instant)
@@ -121,6 +132,20 @@ class EpisodePlayer:
                     await self._play_episode(position, SLOW_FAILOVER_FACTOR * self.failover_s)
                 if self.is_last_episode:
                     return
+        if self._context.time_limit_s < defaults.ROUND_LIMIT:  # the end of an assessment, whose table must not wait for minutes more
+            return
+        for position, episode in enumerate(episodes):
+            if self._triggers is not None and episode.awaits_rare_calls(self._context):
+                await self._try_remaining_places(position, self._triggers)
+
+    async def _try_remaining_places(self, position: int, triggers: PointTriggers) -> None:
+        """Repeat an episode that waits for rare calls, for as long as it reaches untried places."""
+        tried = triggers.tries.on_held_node
+        while not self.is_last_episode and set(await triggers.list_places()).difference(tried):
+            count_before = len(tried)
+            await self._play_episode(position, self.failover_s)
+            if len(tried) == count_before:
+                return
 
     async def _await_opening_writes(self) -> None:
         """Give the first episode some writes to lose. One failover of a slow system may take the rest of the time."""
@@ -142,7 +167,12 @@ class EpisodePlayer:
         )
         is_over = asyncio.Event()
         generator = schedule_generator(lines, self._instant, stage.now(), stage.end_ns, slot.first_line, slot.episode.name)
-        stage.notify(EPISODE_FACT, Cue(generator, is_over.set))
+        has_points = any(line.point for line in lines)
+        stage.notify(EPISODE_FACT, Cue(generator, is_over.set, has_points))
+        if has_points:
+            assert self._triggers is not None
+            await self._triggers.arm_episode(lines, slot.first_line, slot.nodes_by_line)
+            stage.notify(DISARMED_FACT, None)
         await is_over.wait()
         self._played.append(position)
         await self._await_calm()

@@ -41,6 +41,7 @@ FEATURES = (
     "snapshots",
     "long-run",
     "disposable",
+    "places",
 )
 MIN_REPLACEABLE_MEMBERS = 3
 EPISODE_HINT = 'write one [[episode]] for each, with schedule = "isolate-primary"'
@@ -60,6 +61,10 @@ class Episode(NamedTuple):
         """Return its lines. They are loose: a run may end before their turn, so it is not held to each of their faults."""
         return [msgspec.structs.replace(line, loose=True) for line in read_lines(self.tables, str(self.path), context)]
 
+    def awaits_rare_calls(self, context: ScheduleContext) -> bool:
+        """Return whether one of its lines waits for any file operation that a node seldom makes."""
+        return any(line.awaits_rare_call for line in self.parse_lines(context))
+
 
 def list_features(cluster: ScheduleCluster, limit_s: float = 0.0) -> set[str]:
     """Return the FEATURES of a system, in a run of at most `limit_s`. While its nodes are unknown, it is taken to have several."""
@@ -78,6 +83,8 @@ def list_features(cluster: ScheduleCluster, limit_s: float = 0.0) -> set[str]:
         features.add("snapshots")
     if not cluster.is_borrowed:
         features.add("disposable")
+    if cluster.seeks_places and not cluster.untraced:
+        features.add("places")
     if limit_s >= defaults.ROUND_LIMIT:
         features.add("long-run")
     return features
@@ -135,13 +142,13 @@ def _read_episode(table: Mapping[str, Any], location: str, folder: Path, context
 
 def _check_line(raw: Mapping[str, Any], line: Line, location: str, context: ScheduleContext) -> None:
     """Raise UsageError if the line cannot be part of an episode."""
-    if line.point is not None:
-        raise UsageError(f"{location}: an episode cannot wait for a crash point", way_out="write that [[line]] beside the episodes")
     if line.lasts is None and not context.faults[line.fault].instant:
         raise UsageError(f"{location}: this fault has no `for`, so its episode might never end", way_out='add for = "3T"')
     repeats = "every" in raw and not {"at", "when"} & set(raw)
     until = raw.get("until", [])
     has_last_start = any(map(is_time, until if isinstance(until, list) else [until]))  # a condition ends only one repetition
+    if line.point is not None and not has_last_start:
+        raise UsageError(f"{location}: its episode might wait for this crash point forever", way_out='add until = "10s"')
     if repeats and "times" not in raw and not has_last_start:
         raise UsageError(f"{location}: this line repeats until the run ends, so its episode would too", way_out="add times = 3")
 

@@ -207,7 +207,8 @@ class ScheduleGenerator(Generator):
             # unless that has come true or it is already healing.
             ignores_events = state.due != NEVER if is_waiting else state.ended or state.mode == HEALING
             conditions = () if ignores_events else line.when if is_waiting else line.until
-            if is_waiting and ScheduleEvent("point", str(line_index)) in events:  # `point_triggers.py` has checked its window
+            own_point = ScheduleEvent("point", str(self.part.first_line + line_index))
+            if is_waiting and own_point in events:  # `point_triggers.py` has checked its window
                 generator = generator._with_state(line_index, state._replace(due=time + round(line.injection(state.turn).after * 1e9)))
             elif any(each.means in events for each in conditions):
                 generator = generator._start_line(line_index, state, time) if is_waiting else generator._end_line(line_index, state, time)

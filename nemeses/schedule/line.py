@@ -22,6 +22,7 @@ from splitbrain.harness.core.durations import LIMITS, is_time, parse_seconds
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.fault import Fault
+from splitbrain.harness.core.protocols.points import RareCall
 from splitbrain.harness.core.protocols.schedule import RECOVERED, SERVED
 from splitbrain.nemeses.schedule import node_selectors
 from splitbrain.nemeses.schedule.conditions import Condition, PointCondition, ScheduleEvent, parse_condition
@@ -48,6 +49,7 @@ COMMON_KEYS = (
     "until",
     "linger",
     "times",
+    "optional",
     "fault",
     "fallback",
     "target",
@@ -75,6 +77,7 @@ class Line(msgspec.Struct, frozen=True):
     loose    true if a mix or a search generated it, so that the user did not ask for this particular line
     limits   what its fault may cost, as pairs such as ("max_outage", 10.0); each replaces the option of that name
     is_left_out  it never begins, because this run cannot or may not inject its fault
+    is_optional  a run that misses its crash point may still be valid
     """
 
     fault: str
@@ -95,11 +98,17 @@ class Line(msgspec.Struct, frozen=True):
     is_left_out: bool = False
     after_evidence: str = ""
     linger_evidence: str = ""
+    is_optional: bool = False
 
     @property
     def point(self) -> PointCondition | None:
         """The crash point that it waits for, if any."""
         return next((each.means for each in self.when if isinstance(each.means, PointCondition)), None)
+
+    @property
+    def awaits_rare_call(self) -> bool:
+        """Whether its crash point is any file operation that a node seldom makes."""
+        return self.point is not None and isinstance(self.point.point, RareCall)
 
     def leave_out(self) -> Line:
         """Return a copy that never begins."""
@@ -231,6 +240,7 @@ def _parse_line(
         raise UsageError(f"{location}: times = {times!r} is not a positive integer", way_out="times = 1")
     start = parse_seconds(raw.get("from", 0), context.failover_s, f"{location}: from")
     seed = f"{context.seed} {line_index}"
+    when = tuple(parse(text, "when") for text in _as_list(raw["when"])) if has_when else ()
     return Line(
         fault=name,
         at=() if has_when else _start_times(raw, location, start, window_end, times, context, Random(f"{seed} at")),
@@ -238,7 +248,7 @@ def _parse_line(
         params=parse_parameters(fault, given_params, location, context.failover_s, context.nodes),
         lasts=lasts,
         name=str(raw.get("name", "")),
-        when=tuple(parse(text, "when") for text in _as_list(raw["when"])) if has_when else (),
+        when=when,
         after=parse_random_time(raw.get("after", 0), context.failover_s, f"{location}: after"),
         window=(start, window_end) if has_when else UNBOUNDED_WINDOW,
         until=tuple(parse(text, "until") for text in until),
@@ -248,7 +258,19 @@ def _parse_line(
         linger=_parse_linger(raw, until, location, context),
         after_evidence=after_evidence,
         linger_evidence=linger_evidence,
+        is_optional=_parse_optional(raw, when, location),
     )
+
+
+def _parse_optional(raw: Mapping[str, Any], when: Sequence[Condition], location: str) -> bool:
+    """Return whether the line may miss its crash point. By default, only one that waits for a rare call may."""
+    points = [each.means.point for each in when if isinstance(each.means, PointCondition)]
+    if "optional" in raw and not points:
+        raise UsageError(f"{location}: `optional` requires a crash point in `when`", way_out="remove it")
+    is_optional = raw.get("optional", any(isinstance(point, RareCall) for point in points))
+    if not isinstance(is_optional, bool):
+        raise UsageError(f"{location}: optional = {is_optional!r} must be true or false", way_out="optional = true, or remove it")
+    return is_optional
 
 
 def _canonicalize(spec: Any, line_indexes: Mapping[str, int], context: ScheduleContext) -> Any:
@@ -286,7 +308,9 @@ def _parse_point(
 ) -> PointCondition:
     """Parse the condition for a crash point, with the nodes, line and time that it names."""
     point, on, since, within = split_point(text, location)
-    if (failing := fault.fails) and (point.moment != "before" or not set(point.pattern.calls) <= set(failing)):
+    if (failing := fault.fails) and (
+        isinstance(point, RareCall) or point.moment != "before" or not set(point.pattern.calls) <= set(failing)
+    ):
         raise UsageError(f"{location}: {fault.name} needs a point before a write or a sync", way_out='when = "before sync"')
     condition = PointCondition(point, _canonicalize(on, line_indexes, context))
     node_selectors.check_selector(condition.on, context.nodes, location, line_indexes, context.known)

@@ -1,6 +1,7 @@
 """Parses the condition of a line that waits for a crash point (docs/guides/crash-points.md).
 
     before|after CALL [PATH] [to PATH] [#N] [following CALL [PATH] [to PATH]] [on NODES] [since NAME EVENT] [within TIME]
+    rare call [while starting] [on NODES] [since NAME EVENT] [within TIME]
 
 Words are quoted as in a shell, and a quoted word is never a keyword. This module only splits the text; `line.py` resolves
 the names of nodes and lines.
@@ -13,9 +14,11 @@ import shlex
 from typing import NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.points import CALLS, FILE_CALLS, KEYWORDS, CallPattern, Point, translate_glob
+from splitbrain.harness.core.protocols.points import CALLS, FILE_CALLS, KEYWORDS, RARE_CALL, CallPattern, Point, RareCall, translate_glob
 
 POINT_HINT = """write, for example, "before fsync wal/*.log", "after rename *.tmp to data #3" or "after log 'saved snapshot'\""""
+FIRST_WORDS = ("before", "after", "rare")
+RARE_CALLS = {"call": RareCall(), "call while starting": RareCall(while_starting=True)}
 MAX_PATTERN_LENGTH = 1000
 _WORD = re.compile(r"""(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\])+""", re.DOTALL)
 
@@ -23,7 +26,7 @@ _WORD = re.compile(r"""(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\])+""", re.DOTAL
 class PointText(NamedTuple):
     """A point, and the words after `on`, `since` and `within`; "" if they are absent."""
 
-    point: Point
+    point: Point | RareCall
     on: str
     since: str
     within: str
@@ -35,7 +38,7 @@ def is_point(text: str) -> bool:
     if len(words) == 2 and words[1] in ("begins", "heals", "ends", "done"):
         return False
     return bool(words) and (
-        words[0] in ("before", "after") or (words[0] in CALLS and words[1:2] not in (["acknowledged"], ["failed"], ["unknown"]))
+        words[0] in FIRST_WORDS or (words[0] in CALLS and words[1:2] not in (["acknowledged"], ["failed"], ["unknown"]))
     )
 
 
@@ -48,7 +51,7 @@ def split_point(text: str, location: str) -> PointText:
     if _WORD.sub("", text).strip():
         raise reject("has an unclosed quote")
     moment, *words = _WORD.findall(text)
-    if moment not in ("before", "after"):
+    if moment not in FIRST_WORDS:
         raise reject("does not say whether to stop before or after the call", f"begin with before or after: after {text.strip()}")
     counts = [word for word in words if word.startswith("#")]
     if len(counts) > 1 or not all(re.fullmatch(r"#[1-9]\d{0,8}", count, re.ASCII) for count in counts):
@@ -63,13 +66,19 @@ def split_point(text: str, location: str) -> PointText:
             clauses[word] = []
     if empty := next((keyword or moment for keyword, rest in clauses.items() if not rest), ""):
         raise reject(f"has nothing after `{empty}`")
+    scope = [" ".join(clauses.get(keyword, ())) for keyword in ("on", "since", "within")]
+    if moment == "rare":
+        rare = RARE_CALLS.get(" ".join(clauses[""]))
+        if rare is None or counts or "following" in clauses:
+            raise reject("is not a valid condition", f'write "{RARE_CALL}" or "{RARE_CALL} while starting"')
+        return PointText(rare, *scope)
     try:
         pattern = _parse_pattern(clauses[""], CALLS)
         following = _parse_pattern(clauses["following"], (*FILE_CALLS, "sync")) if "following" in clauses else None
     except ValueError as error:
         raise reject(*error.args) from error
     point = Point(moment, pattern, int(counts[0][1:]) if counts else 1, following)
-    return PointText(point, *(" ".join(clauses.get(keyword, ())) for keyword in ("on", "since", "within")))
+    return PointText(point, *scope)
 
 
 def _parse_pattern(words: list[str], calls: tuple[str, ...]) -> CallPattern:

@@ -22,12 +22,14 @@ from splitbrain.harness.core.errors import LostError, Unsupported
 from splitbrain.harness.core.op import FAIL, INVOKE, NEMESIS, Op
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.harness.core.protocols.points import Hit, format_point
+from splitbrain.harness.core.protocols.points import Hit, RareCall, describe_place, format_point
 from splitbrain.nemeses.schedule.conditions import PointCondition, ScheduleEvent
 from splitbrain.nemeses.schedule.line import Line
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
+from splitbrain.nemeses.schedule.place_tries import PlaceTries
 
 SELECT_AGAIN_S = 0.1  # how often a selector that matches no node, such as "primary" during an election, is tried
+MAX_REPLAY_LEAD_S = 3.0  # a replay waits for a rare call from up to this much earlier, since its timing differs
 
 
 class Arrival(NamedTuple):
@@ -45,11 +47,17 @@ class Arrival(NamedTuple):
 
 
 class PointTriggers:
-    """The points of one run's schedule. `arrivals` is for the workers; `misses` says, by line, why its last wait was in vain."""
+    """The points of one run's schedule. `arrivals` is for the workers; `misses` says, by line, why its last wait was in vain.
 
-    def __init__(self, lines: Sequence[Line], plane: FaultPlane, view: View, seed: int) -> None:
-        self._lines, self._plane, self._view, self._seed = lines, plane, view, seed
-        self._points = {index: line.point for index, line in enumerate(lines) if line.point is not None}
+    Each play of an episode has triggers of its own, whose lines are numbered from `first_line`.
+    """
+
+    def __init__(self, lines: Sequence[Line], plane: FaultPlane, view: View, seed: int, tries: PlaceTries, first_line: int = 0) -> None:
+        self._lines, self._plane, self._view, self._seed = dict(enumerate(lines, first_line)), plane, view, seed
+        self._points = {index: line.point for index, line in self._lines.items() if line.point is not None}
+        self.tries, self._first_line = tries, first_line
+        self._episode: PointTriggers | None = None
+        self._began_s = 0.0  # in the fault phase
         self.arrivals: dict[int, Arrival] = {}
         self.misses: dict[int, str] = {}
         self._turns = dict.fromkeys(self._points, 0)
@@ -66,17 +74,40 @@ class PointTriggers:
             if condition.since is None:
                 self._begin_turn(index, None)
 
+    async def arm_episode(self, lines: Sequence[Line], first_line: int, nodes_by_line: dict[str, list[str]]) -> None:
+        """Wait for the points of an episode that begins now. Return when none can be hit any more."""
+        view, began_s = self._view._replace(struck=nodes_by_line), self._elapsed_s()
+        episode = self._episode = PointTriggers(lines, self._plane, view, self._seed, self.tries, first_line)
+        episode.arrivals, episode._began_s = self.arrivals, began_s
+        episode.start(lambda: self._elapsed_s() - began_s, self._notify)
+        while episode._tasks or any(map(episode._has_turn_left, episode._points)):
+            await asyncio.sleep(SELECT_AGAIN_S)
+
+    async def list_places(self) -> list[str]:
+        """Return the places of the nodes' rare calls since this was first called; [] without a tracer."""
+        try:
+            return await self._plane.points.list_places()
+        except (LostError, Unsupported):
+            return []
+
     async def close(self) -> None:
         """Stop waiting."""
+        if self._episode is not None:
+            await self._episode.close()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def observe(self, op: Op) -> None:
         """Handle a nemesis operation that has just been recorded."""
+        if self._episode is not None:
+            self._episode.observe(op)
         if not self._points or not str(op.process).startswith(f"{NEMESIS}:"):
             return
         index = int(str(op.process).partition(":")[2])
+        if index not in self._lines:
+            return
+        self.tries.observe(op)
         if op.type == INVOKE and op.f != "heal":
             self._injections[index] = op.index
         events = _list_events(op)
@@ -84,16 +115,19 @@ class PointTriggers:
             self._busy.discard(index)
         arrival = self.arrivals.pop(index, None) if op.type != INVOKE else None
         for waiting, condition in self._points.items():
-            awaited = condition.since or ScheduleEvent("done", waiting)
+            awaited = condition.since or ScheduleEvent("done", waiting - self._first_line)
             in_time = condition.since is None or self._elapsed_s() >= self._lines[waiting].window[0]
-            if awaited.of == index and awaited.what in events and in_time:
+            if awaited.of == index - self._first_line and awaited.what in events and in_time:
                 self._begin_turn(waiting, {"of": self._injections[index], "event": awaited.what})
         if arrival is not None and arrival.hit is not None:
             self._spawn(self._plane.points.release(arrival.hit.key))
 
-    def _begin_turn(self, index: int, cause: dict[str, Any] | None) -> None:
+    def _has_turn_left(self, index: int) -> bool:
         line = self._lines[index]
-        if index not in self._busy and (not line.times or self._turns[index] < line.times) and self._elapsed_s() < line.window[1]:
+        return (not line.times or self._turns[index] < line.times) and self._elapsed_s() < line.window[1]
+
+    def _begin_turn(self, index: int, cause: dict[str, Any] | None) -> None:
+        if index not in self._busy and self._has_turn_left(index):
             self._busy.add(index)
             self._spawn(self._wait(index, cause))
 
@@ -118,7 +152,8 @@ class PointTriggers:
             return
         key, armed_s = f"{index}.{turn}", self._elapsed_s()
         try:
-            hit = await self._hold(key, condition, watched, min(condition.within_s, line.window[1] - armed_s))
+            await self._arm(key, condition, watched, is_for_peer=bool(condition.on) and target not in ("one", condition.on))
+            hit = await self._await_hit(key, min(condition.within_s, line.window[1] - armed_s))
         except Unsupported as refusal:
             self.misses[index] = str(refusal)
             return
@@ -130,12 +165,21 @@ class PointTriggers:
         else:
             self.misses[index] = "it was reached too late"  # unless the fault follows
             targets = [hit.node] if target == "one" else [] if condition.on or not target else watched
-            fields = {name: value for name, value in msgspec.structs.asdict(hit).items() if name != "key"}
-            replay = {"armed_s": round(max(0.0, armed_s), 3), "since": cause, "held_s": line.injection(turn).after}
-            record = {"when": format_point(condition.point), "says": hit.says, **fields, **replay}
-            self.arrivals[index] = Arrival(hit, "", targets, record)
+            self.arrivals[index] = Arrival(hit, "", targets, self._record_hit(index, hit, armed_s, cause))
         self._turns[index] += 1
         self._notify("point", str(index))
+
+    def _record_hit(self, index: int, hit: Hit, armed_s: float, cause: dict[str, Any] | None) -> dict[str, Any]:
+        """Return what the history stores about a hit, with all that a replay needs."""
+        line, when = self._lines[index], hit.place or format_point(self._points[index].point)
+        if hit.place:  # the node may have passed this place while the point was armed, so a replay must begin to wait after that
+            armed_s, cause = self._elapsed_s() - min(hit.quiet_s / 2, MAX_REPLAY_LEAD_S), None
+        fields = {name: value for name, value in msgspec.structs.asdict(hit).items() if name not in ("key", "place", "quiet_s")}
+        record = {"when": when, "says": hit.says, **fields, "since": cause, "held_s": line.injection(self._turns[index]).after}
+        record["armed_s"] = round(max(0.0, self._began_s + armed_s), 3)
+        if hit.place or line.is_optional:
+            record |= {"place": when, "says": describe_place(hit), "position": index - self._first_line}
+        return record
 
     async def _select_watched(self, index: int, selector: Any) -> list[str]:
         """Return the nodes to watch, or [] if the selector matches none until the line's window closes."""
@@ -148,8 +192,13 @@ class PointTriggers:
                 await asyncio.sleep(SELECT_AGAIN_S)
         return []
 
-    async def _hold(self, key: str, condition: PointCondition, nodes: Sequence[str], limit_s: float) -> Hit | None:
-        await self._plane.points.arm(key, condition.point, nodes)
+    async def _arm(self, key: str, condition: PointCondition, nodes: Sequence[str], is_for_peer: bool) -> None:
+        if isinstance(condition.point, RareCall):
+            await self._plane.points.arm_rare(key, condition.point, nodes, self.tries.rank_places(is_for_peer))
+        else:
+            await self._plane.points.arm(key, condition.point, nodes)
+
+    async def _await_hit(self, key: str, limit_s: float) -> Hit | None:
         try:
             return await asyncio.wait_for(self._plane.points.wait(key), limit_s)
         except TimeoutError:

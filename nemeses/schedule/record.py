@@ -90,6 +90,8 @@ def _injection_to_line(invoke: Op, completion: Op, start_ns: int, fault: Fault) 
     if point := completion.value.get("point"):  # the same call of the same node, instead of the same time
         del line["at"]
         timing = {"when": f"{point['when']} on {point['node']}", "from": format_time(point["armed_s"]), "times": 1, "since": point["since"]}
+        if "place" in point:  # another node may lead in the replay, or a fix may have removed that call
+            timing["optional"] = True
         line = {**timing, **({"after": format_time(point["held_s"])} if point["held_s"] else {}), **line}
     if completion.type == FAIL and invoke.f == "stop":  # it has killed its nodes, and started them again without a heal
         params |= {"force": True, "for": format_time((completion.time - invoke.time) / 1e9)}

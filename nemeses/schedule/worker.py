@@ -96,6 +96,8 @@ class NemesisWorker:
         if arrival is not None:
             if arrival.hit is None:
                 return _completion(op, Outcome("skipped", arrival.why), {**request, "nodes": [], "missed": True})
+            if "place" in arrival.record and not await self.plane.points.is_held(arrival.hit.key):
+                return _completion(op, Outcome("skipped", f"{arrival.hit.node} went down while it was held"), {**request, "nodes": []})
             view, request = view._replace(hit=arrival.hit), {**request, "point": arrival.record}
             if fault.effect.partition(":")[0] in RELEASING_EFFECTS or fault.name in RELEASING_FAULTS:
                 await self.plane.points.release(arrival.hit.key)

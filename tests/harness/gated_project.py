@@ -102,6 +102,7 @@ class Project:
         self.driver = run.setup.schedule(NODES, mechanisms=MECHANISMS)
         announce_decisions(self.driver, SimpleNamespace(emit=lambda *_: None))
         asyncio.run(self._invoke_lines())
+        return single_run.RunEnd(Path(), None, 0)
 
     async def _invoke_lines(self):
         workers = self.driver.workers(None, View(NODES, {}, AsyncMock(return_value=["n1"]), Random(1), 1.0)).values()

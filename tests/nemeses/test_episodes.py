@@ -224,7 +224,7 @@ def test_an_episode_may_be_a_file_beside_the_schedule(tmp_path):
         ('[[episode]]\nschedule = "default"', "an episode has only lines"),
         ('[[episode]]\nschedule = "schedule.toml"', "an episode has only lines"),
         ('[[episode]]\nschedule = "blackout"', "repeats until the run ends"),
-        ('[[episode]]\nschedule = "kill-during-apply"', "cannot wait for a crash point"),
+        ('[[episode]]\nschedule = "kill-during-apply"', "wait for this crash point forever"),
         ('[[episode]]\nschedule = "endless.toml"', "has no `for`"),
         ('[[episode]]\nschedule = "repeating.toml"', "repeats until the run ends"),
         ('otherwise = "default"\n' + ISOLATE, "has episodes too"),

@@ -102,7 +102,7 @@ def _prepare(
         fresh = msgspec.structs.replace(decision.make_plan(), store=plan.store)
         if number > 1 and plan.is_borrowed:  # it may have got data meanwhile
             fresh.admission = msgspec.structs.replace(fresh.admission, inspected=False)
-        return run_plan(fresh, True, allow_commands, bool(options["yes"]) or number > 1, decision)
+        return run_plan(fresh, True, allow_commands, bool(options["yes"]) or number > 1, decision, resources.close)
 
     return plan, series, repeat
 

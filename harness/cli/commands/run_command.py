@@ -85,7 +85,9 @@ def _dispatch_run(options: Mapping[str, Any], explicit: set[str], resources: Exi
         raise
     html, confirmed = not options.get("no_html"), bool(options.get("yes"))
     if isinstance(run, Decision):
-        return run_and_report(plan, quiet, bool(options["json"]), commands_allowed, details, options["junit"], html, confirmed, run)
+        return run_and_report(
+            plan, quiet, bool(options["json"]), commands_allowed, details, options["junit"], html, confirmed, run, resources.close
+        )
     complete = run.play if isinstance(run, Assessment) else partial(single_run.complete_run, run)
     return report_run(complete, plan, bool(options["json"]), details, options["junit"], html)
 
@@ -163,12 +165,13 @@ def run_and_report(
     html: bool = True,
     confirmed: bool = False,
     decision: Decision | None = None,
+    discard_copy: Callable[[], None] = lambda: None,
 ) -> int:
     """Run and check a plan, print the verdict, and return the exit code."""
     notices: list[str] = []
 
     def run() -> single_run.RunEnd:
-        run_end = single_run.run_plan(plan, quiet, allow_commands, confirmed, decision)
+        run_end = single_run.run_plan(plan, quiet, allow_commands, confirmed, decision, discard_copy)
         if decision is not None and (plan.compose or plan.compose_files):
             notices.extend(_write_fixes(run_end, decision.request))
         return run_end

@@ -59,7 +59,7 @@ from splitbrain.harness.store.runs import report_write_errors
 
 SHRINK_TIME_SHARE = 0.25  # share of the time that is reserved for shrinking
 # The plan fields that may differ when a search is resumed.
-CHANGEABLE_FIELDS = ("store", "seed", "time_limit", "own_faults", "allowed_faults", "reuse_images", "found_data")
+CHANGEABLE_FIELDS = ("store", "seed", "time_limit", "own_faults", "allowed_faults", "reuse_images", "found_data", "tried_places")
 # These options of `search` do not mean what the fields of the same names do for a run.
 NOT_FOR_RUNS = {"concurrency", "stop_on_anomaly"}
 
@@ -256,6 +256,7 @@ def _store_search_plan(plan: Plan, folder: Path) -> None:
         if stored.allowed_faults == sorted(stored.nemesis):  # an earlier release stored the harmless faults in place of `default`
             stored.nemesis = plan.nemesis
         plan.frequent_snapshots = stored.frequent_snapshots  # a search of an earlier release continues as it began
+        plan.crash_places = stored.crash_places
         plan.load_style = stored.load_style  # a search goes on with the load that it began with
         if stored.set_up == mask_command(plan.set_up):
             stored.set_up = plan.set_up

@@ -64,6 +64,8 @@ NOT_LISTED = frozenset(
         "seed",
         "ssh_password",
         "load_style",
+        "crash_places",
+        "tried_places",
     }
 )
 FLAGS = {"check_timeout": "--timeout", "check_memory_mb": "--memory"}  # fields that are not named after their option

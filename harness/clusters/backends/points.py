@@ -23,6 +23,7 @@ from splitbrain.harness.core.protocols.points import (
     CALLS,
     DETAILS,
     FAILED_CALL_EFFECT,
+    OPTIONAL_POINT_EFFECT,
     POINT_EFFECT,
     RECORD_EFFECT,
     TRACER_LOST,
@@ -31,6 +32,7 @@ from splitbrain.harness.core.protocols.points import (
     CallPattern,
     Hit,
     Point,
+    RareCall,
     describe_call,
     translate_glob,
 )
@@ -44,7 +46,7 @@ MAX_LISTED_CALLS = 6
 
 
 class _Armed(NamedTuple):
-    point: Point
+    point: Point | RareCall
     nodes: Sequence[str]
     hit: asyncio.Future[Hit | None]  # None: the tracer is lost
 
@@ -62,12 +64,13 @@ class TracedNodes:
         self._pids: dict[str, int] = {}  # of each node's last start
         self._suspension = asyncio.Lock()
         self._poller: asyncio.Task[None] | None = None
-        self._is_lost = self._is_finished = False
+        self._is_lost = self._is_finished = self._is_optional = False
 
     async def open(self, argv: Sequence[str], effects: Collection[str]) -> None:
         """Start the tracer with this command, if the run's effects need it. Raise SetupError if it does not start."""
         if POINT_EFFECT not in effects:
             return
+        self._is_optional = OPTIONAL_POINT_EFFECT in effects
         self._calls = [call for call in (*CALLS, UNTRACED, DETAILS) if f"{POINT_EFFECT}:{call}" in effects]
         try:
             await self._link.start(argv)
@@ -125,6 +128,19 @@ class TracedNodes:
         text = point.pattern.path if point.pattern.call == "log" else ""
         await self._call("arm", key=key, nodes=list(nodes), moment=point.moment, nth=point.nth, text=text, **patterns)
 
+    async def list_places(self) -> list[str]:
+        """Return the places of the rare calls since this was first called. No call is rare before that."""
+        return list((await self._call("places"))["places"])
+
+    async def arm_rare(self, key: str, point: RareCall, nodes: Sequence[str], ranks: Mapping[str, int]) -> None:
+        """Hold the first thread of these nodes that makes a rare call. A node may first pass each place as often as `ranks` says."""
+        self._armed[key] = _Armed(point, nodes, asyncio.get_running_loop().create_future())
+        await self._call("arm", key=key, nodes=list(nodes), while_starting=point.while_starting, ranks=dict(ranks))
+
+    async def is_held(self, key: str) -> bool:
+        """Return whether the thread that hit the point is still there."""
+        return bool((await self._call("held", key=key))["held"])
+
     async def wait(self, key: str) -> Hit:
         """Wait until a thread is held at the point. It stays held until `release`, while the other threads run."""
         if (hit := await asyncio.shield(self._armed[key].hit)) is None:
@@ -178,7 +194,7 @@ class TracedNodes:
         except AgentGone as error:
             last_words = "; ".join(list(self._link.stderr_lines)[-2:])
             raise await self._give_up("the tracer of system calls died" + (f" ({last_words})" if last_words else "")) from error
-        if answer.get("unseen"):
+        if answer.get("unseen") and not self._is_optional:  # an optional point may be missed
             raise await self._give_up(answer["unseen"])
         return answer
 
@@ -187,7 +203,7 @@ class TracedNodes:
             while True:
                 for fields in (await self._call("poll"))["hits"]:
                     if (armed := self._armed.get(fields["key"])) is not None and not armed.hit.done():
-                        path = armed.point.pattern.path if fields["call"] == "log" else fields["path"]
+                        path = armed.point.pattern.path if isinstance(armed.point, Point) and fields["call"] == "log" else fields["path"]
                         previous = describe_call(*fields["previous"]) if fields["previous"] else ""
                         armed.hit.set_result(Hit(**{**fields, "path": path, "previous": previous}))
 
@@ -228,6 +244,8 @@ def _explain_miss(armed: _Armed, summary: Mapping[str, Any]) -> str:
         return "it was disarmed early, because the run was ending or had stalled"
     if summary["refused"]:
         return f"a process reached it, but could not be held: {summary['refused']}"
+    if isinstance(point, RareCall):
+        return f"{nodes} made no such call at an untried place"
     if summary["matches"] >= point.nth:
         return "it was reached, but no thread was held in time"
     if summary["matches"]:

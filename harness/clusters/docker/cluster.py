@@ -318,6 +318,9 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             task.cancel()
         # The agent heals first, while the containers still exist.
         await self.plane.close()
+        if self._traced_copy is not None:  # its servers end with the tracer, which is not their failure
+            await self._report_broken_containers()
+            self._health = None
         await self.plane.points.close()
         # An abandoned step may still create things.
         await asyncio.to_thread(wait, list(self._pending), scale_limit(PENDING_STEPS_TIMEOUT_S))
@@ -516,13 +519,19 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         """Reapply the active faults to a restarted container. Called in the events thread."""
 
         def renew() -> None:
-            task = asyncio.ensure_future(self.plane.renew([node]))
+            task = asyncio.ensure_future(self._follow_restart(node))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
         with contextlib.suppress(RuntimeError):  # the loop is over
             if self._loop is not None and not self._ending:
                 self._loop.call_soon_threadsafe(renew)
+
+    async def _follow_restart(self, node: str) -> None:
+        if self._traced_copy is not None:
+            with contextlib.suppress(LostError, SetupError):  # the tracer's backend, or the wait for the node, reports it
+                await self._traced_copy.adopt([node])
+        await self.plane.renew([node])
 
     def _on_engine_stall(self, lasted_s: float) -> None:
         """Record that the Engine kept a command waiting, so that this is not taken for an outage. Called in the command's thread."""

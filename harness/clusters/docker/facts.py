@@ -24,6 +24,7 @@ from splitbrain.harness.clusters.attached.facts import (
 )
 from splitbrain.harness.clusters.attached.restart_risks import assess_restart
 from splitbrain.harness.clusters.attached.sockets import parse_listening_ports, trace_calls
+from splitbrain.harness.clusters.docker.created import LAUNCHER
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.health_watchers import find_health_watchers
 from splitbrain.harness.clusters.docker.helper import run_once
@@ -107,7 +108,7 @@ def _container(node: Node, inspected: Mapping[str, Any], processes: Sequence[tup
         name=node.label,
         service=node.role,
         image=str(config.get("Image") or ""),
-        command=(str(inspected.get("Path") or ""), *map(str, inspected.get("Args") or ())),
+        command=_read_command(inspected),
         processes=tuple(processes),
         ports=tuple(ports),
         env=dict(text.partition("=")[::2] for text in config.get("Env") or ()),
@@ -185,3 +186,9 @@ def _read(path: str) -> str:
         return Path(path).read_text(errors="replace")
     except OSError:
         return ""
+
+
+def _read_command(inspected: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the container's command, without the launcher of a traced copy."""
+    command = (str(inspected.get("Path") or ""), *map(str, inspected.get("Args") or ()))
+    return command[1:] if command[0] == LAUNCHER else command

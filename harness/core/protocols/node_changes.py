@@ -43,6 +43,7 @@ class Replacement(NamedTuple):
     emptied: Sequence[str] | None = None
     launch: Launch | None = None
     launcher: bytes = b""  # the tracer's, to be put before the entry point
+    keeps_restart_policy: bool = False  # with a launcher
 
 
 class NodeEditor(Protocol):

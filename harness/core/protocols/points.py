@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 import msgspec
@@ -21,6 +21,12 @@ CALL_WORDS = {"create": "creation", "open": "truncating open", "setattr": "attri
 CALLS = (*FILE_CALLS, "sync", "send", "log")  # what a point may name; "sync" is any of SYNC_CALLS
 POINT_EFFECT, RECORD_EFFECT, FAILED_CALL_EFFECT = "point", "point:record", "disk:call"
 TRACER_LOST = "tracer-lost"  # the event after which the nodes' calls failed through no fault of theirs
+RARE_CALL = "rare call"  # a condition: any file operation that a node seldom makes
+PLACE_CALLS = (*SYNC_CALLS, "create", "open", "mkdir", "rename", "link", "unlink", "truncate", "fallocate")  # those that it watches
+OPTIONAL_POINT_EFFECT = "point:optional"  # the run's points are all optional, so it could do without tracing
+TRACED, TRACED_START_FAILED = "traced", "traced-start-failed"  # the events for how the start of such a run went
+PLACES = "places"  # names the default's crashes at rare calls, and the event with those "seen" and how often each was "tried"
+MIN_PLACES_LIMIT_S = 90.0  # a shorter default would hardly get to them, so it is not traced
 KEYWORDS = ("to", "following", "on", "since", "within")  # of a schedule's condition
 _GLOB_PART = re.compile(r"\*\*/?|[*?]|\[!?+\]?+[^\]]*\]|.", re.DOTALL)
 _WILDCARDS = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
@@ -55,6 +61,17 @@ class Point(NamedTuple):
         return (*self.pattern.calls, *(MAIN_CALLS if self.following.calls[0] in MAIN_CALLS else FILE_CALLS))
 
 
+class RareCall(NamedTuple):
+    """Any file operation that a node seldom makes: in the first second of its start, or else after that."""
+
+    while_starting: bool = False
+
+    @property
+    def calls(self) -> tuple[str, ...]:
+        """The calls that must be watched to find it."""
+        return PLACE_CALLS
+
+
 class Call(msgspec.Struct, omit_defaults=True):
     """A recorded call. `start` counts the starts of the node, from 1. Paths are relative to its data folder; a folder's ends with "/".
 
@@ -86,6 +103,7 @@ class Hit(msgspec.Struct):
     previous      a description of the process's previous call on a file, or ""
     mode          of a write: "sync" if it is durable when it returns, else "direct" if it bypasses the page cache, else ""
     grows, short  whether a write needs a new block, and how many bytes a nearly full disk takes if that can be a part of them
+    place         of a rare call: the condition that finds it again; `quiet_s` is the time since the node was last there
     """
 
     key: str
@@ -104,6 +122,8 @@ class Hit(msgspec.Struct):
     mode: str = ""
     grows: bool = False
     short: int = 0
+    place: str = ""
+    quiet_s: float = 0.0
 
     @property
     def says(self) -> str:
@@ -124,6 +144,18 @@ class PointBackend(Protocol):
 
     async def arm(self, key: str, point: Point, nodes: Sequence[str]) -> None:
         """Hold the first thread of these nodes that reaches the point. A node may be down; calls are counted from now."""
+        ...
+
+    async def list_places(self) -> list[str]:
+        """Return the places of the rare calls since this was first called. No call is rare before that."""
+        ...
+
+    async def arm_rare(self, key: str, point: RareCall, nodes: Sequence[str], ranks: Mapping[str, int]) -> None:
+        """Hold the first thread of these nodes that makes a rare call. A node may first pass each place as often as `ranks` says."""
+        ...
+
+    async def is_held(self, key: str) -> bool:
+        """Return whether the thread that hit the point is still there."""
         ...
 
     async def wait(self, key: str) -> Hit:
@@ -152,8 +184,18 @@ def describe_call(call: str, path: str = "", to: str = "") -> str:
     return CALL_WORDS.get(call, call) + (f" of {path}" if path else "") + (f" to {to}" if to else "")
 
 
-def format_point(point: Point) -> str:
+def describe_place(hit: Hit) -> str:
+    """Describe where a thread is held, as in "between creating log.5 and its first write on n1"."""
+    verb = {"create": "creating", "open": "emptying"}.get(hit.call)
+    if verb is None or hit.result is None or hit.result < 0:
+        return hit.says
+    return f"between {verb} {hit.path} and its first write on {hit.node}"
+
+
+def format_point(point: Point | RareCall) -> str:
     """Return the condition of a schedule line for this point."""
+    if isinstance(point, RareCall):
+        return f"{RARE_CALL} while starting" if point.while_starting else RARE_CALL
 
     def quote(word: str) -> str:
         if word in KEYWORDS or word.startswith("#"):

@@ -29,6 +29,7 @@ class ScheduleRequest(NamedTuple):
     excluded  the faults that the user has ruled out
     round_limit_s  if not 0, episodes are played only once, and this replaces the time limit
     episode   {"name", "says", "line"} of one episode that replaces all faults of the default
+    tried_places  place -> how often the earlier runs of a search have crashed a node there
     """
 
     failover_s: float
@@ -44,6 +45,7 @@ class ScheduleRequest(NamedTuple):
     excluded: Sequence[str] = ()
     round_limit_s: float = 0.0
     episode: Mapping[str, Any] = {}
+    tried_places: Mapping[str, int] = {}
 
 
 class ScheduleCluster(NamedTuple):
@@ -63,6 +65,8 @@ class ScheduleCluster(NamedTuple):
     transfers_snapshots  it is disposable, its logs show snapshots, and a node that lags catches up from one
     data_nodes  how many of the members hold data; 0 means all
     is_borrowed  it existed before the run, and must outlast it
+    untraced    why its system calls are not traced for optional crash points; "" if they may be
+    seeks_places  the default is to crash its nodes at rare calls, unless it is `untraced`
     """
 
     nodes: Sequence[str] = ()
@@ -79,6 +83,8 @@ class ScheduleCluster(NamedTuple):
     transfers_snapshots: bool = False
     data_nodes: int = 0
     is_borrowed: bool = False
+    untraced: str = ""
+    seeks_places: bool = False
 
 
 class EpisodeStage(NamedTuple):

@@ -34,9 +34,10 @@ def set_up_row(decision: Decision, failure: str) -> Setup:
     return setup
 
 
-def set_up_episodes(decision: Decision, limit_s: float) -> Setup:
-    """Return the run of the default episodes."""
+def set_up_episodes(decision: Decision, limit_s: float, untraced: str = "") -> Setup:
+    """Return the run of the default episodes. `untraced` says why it must do without tracing."""
     plan = decision.make_plan()
+    plan.admission = replace(plan.admission, untraced=untraced)
     return set_up(replace(plan, round_limit=limit_s, time_limit=min(plan.time_limit, limit_s)))
 
 

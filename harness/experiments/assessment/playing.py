@@ -181,10 +181,21 @@ class Assessment:
             part.not_played, part.is_missing = NOT_REACHED, True
             _, decision = self._prepare_service(name)
             self._say(f"the rows found nothing, so {name} gets combined faults for at most {share_s} s; --nemesis assess omits them")
-            setup = set_up_episodes(decision, float(share_s))
-            if (results := self._run_part(part, setup, decision, self._quiet)) is not None:
-                part.not_played, part.is_missing = "", False
-                self._unfit = _find_damage(results, setup)
+            self._run_episodes(part, decision, float(share_s))
+
+    def _run_episodes(self, part: Part, decision: Decision, limit_s: float) -> None:
+        """Run a service's episodes, which unlike the rows are traced. If its nodes do not start that way, begin again without it."""
+        setup = set_up_episodes(decision, limit_s)
+        results = self._run_part(part, setup, decision, self._quiet)
+        if self._failed_run is not None and (untraced := single_run.give_up_tracing(self._failed_run)):
+            self._failed_run, self._unfit = None, "the traced start failed"
+            part.folder, part.not_played = "", NOT_REACHED
+            _, decision = self._prepare_service(part.service)
+            setup = set_up_episodes(decision, limit_s, untraced)
+            results = self._run_part(part, setup, decision, self._quiet)
+        if results is not None:
+            part.not_played, part.is_missing = "", False
+            self._unfit = _find_damage(results, setup)
 
     def _prepare_service(self, name: str) -> tuple[Service, Decision]:
         """Return a service in a healthy state, and its decision. Raise SplitbrainError if the assessment cannot go on."""
@@ -302,6 +313,8 @@ def _find_damage(results: Results, setup: Setup) -> str:
         return f"not all containers recovered after {occasion}"
     if results.cut_short:  # perhaps to protect the system
         return f"the run of {occasion} was cut short"
+    if "places" in results.coverage:
+        return "traced servers end with their run"
     has_lost_data = any(account.on_no_node for account in results.at_end)
     if has_lost_data and setup.plan.compose_files and (setup.application is not None or setup.plan.set_up):
         return f"{occasion} lost data, perhaps also that of the project's set-up"

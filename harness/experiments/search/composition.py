@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.primary_support import can_name_primary
+from splitbrain.harness.core.protocols.points import MIN_PLACES_LIMIT_S
 from splitbrain.harness.core.protocols.target import node_names
 from splitbrain.harness.core.registry import find, is_registered
 from splitbrain.harness.experiments.search.credit import Step, TraitScores
@@ -48,7 +49,7 @@ class Move(NamedTuple):
 class Moves(NamedTuple):
     """The moves available for a plan, with its number of nodes, its failover time and the length of its fault phase.
 
-    `episodes` names those that a run of the plan would play.
+    `episodes` names those that a run of the plan would play, and `place_episodes` those that crash its nodes at rare file operations.
     """
 
     moves: Sequence[Move]
@@ -57,6 +58,7 @@ class Moves(NamedTuple):
     limit_s: float
     episodes: Sequence[str] = ()
     has_elections: bool = True
+    place_episodes: Sequence[str] = ()
 
     @property
     def faults(self) -> set[str]:
@@ -88,7 +90,13 @@ def discover_moves(plan: Plan) -> Moves:
     moves = [Move(name, lines) for name, lines in lines_by_move.items()]
     topology = plan.admission.topology
     has_elections = plan.admission.fails_over and setup.has_elections(topology.data_nodes if topology is not None else len(nodes))
-    return Moves(moves, len(nodes), setup.failover_s, plan.time_limit, episodes, has_elections)
+    return Moves(moves, len(nodes), setup.failover_s, plan.time_limit, episodes, has_elections, _list_place_episodes(setup, nodes))
+
+
+def _list_place_episodes(setup: Setup, nodes: Sequence[str]) -> list[str]:
+    """A search's runs are usually too short for the default to include them."""
+    long_plan = msgspec.structs.replace(setup.plan, time_limit=MIN_PLACES_LIMIT_S)
+    return list(setup._replace(plan=long_plan).schedule(nodes).place_episodes)
 
 
 def _sample_faults(setup: Setup, nodes: Sequence[str], has_episodes: bool) -> list[dict[str, Any]]:

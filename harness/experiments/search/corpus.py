@@ -49,6 +49,7 @@ class SearchRun(msgspec.Struct):
     serving         the nodes that served its clients
     overloaded_s    for how long the machine was overloaded; measured only on copies
     impossible      the faults of its schedule that its cluster could not inject
+    places          each rare file operation that it saw -> how often it crashed a node there
     """
 
     number: int
@@ -77,6 +78,7 @@ class SearchRun(msgspec.Struct):
     serving: list[str] = []
     overloaded_s: float = 0.0
     impossible: list[str] = []
+    places: dict[str, int] = {}
 
     @property
     def findings(self) -> list[str]:
@@ -137,6 +139,14 @@ class Corpus:
     def _weigh_feature(self, feature: str) -> float:
         """Return 1/n² of the worth of a new feature if n runs have shown it, so that rare ones dominate."""
         return count_as_singletons(feature, 1) / self.seen[feature] ** 2
+
+    def count_place_tries(self) -> Counter[str]:
+        """Return how often runs with a verdict have crashed a node at each place that they saw, which may be 0."""
+        tries: Counter[str] = Counter()
+        for run in self.runs:
+            if run.is_decided:
+                tries.update(run.places)
+        return tries
 
     def list_unexercised(self) -> list[str]:
         """Return the `sometimes` and `reachable` assertions that have held in no run."""

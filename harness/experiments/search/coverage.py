@@ -27,6 +27,9 @@ def describe_coverage(loop: SearchLoop) -> Iterator[str]:
         if loop.chooser.episodes:
             yield from _describe_chains(loop)
         yield from _describe_untried(loop, moves)
+    if tries := loop.corpus.count_place_tries():
+        tried = sum(count > 0 for count in tries.values())
+        yield f"nodes were crashed at {tried} of the {format_count(len(tries), 'rare file operation')} seen"
     if unexercised := loop.corpus.list_unexercised():
         more = f", and {len(unexercised) - MAX_LISTED} more" if len(unexercised) > MAX_LISTED else ""
         yield f"assertions that never held: {', '.join(map(repr, unexercised[:MAX_LISTED]))}{more}"

@@ -173,6 +173,7 @@ class SearchLoop:
                 workload = choose_workload(self.workloads, self.turns, next_schedule.strategy)
                 self.turns.append((workload, next_schedule.strategy))
                 plan = self._state_failover_time(switch_workload(self.search.plan, workload))
+                plan = msgspec.structs.replace(plan, tried_places=dict(self.corpus.count_place_tries()))
                 task = partial(self._run_one, self.last_number, next_schedule, plan)
             yield task
 

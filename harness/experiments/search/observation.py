@@ -7,7 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.core.overload import measure_overload_s
-from splitbrain.harness.core.protocols.schedule import EPISODES_EVENT
+from splitbrain.harness.core.protocols.points import PLACES
+from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EPISODES_EVENT
 from splitbrain.harness.experiments.reductions import read_node_roles
 from splitbrain.harness.experiments.search.behaviour import extract_timed_features, read_log_lines
 from splitbrain.harness.experiments.search.chains import observe_chains
@@ -34,6 +35,8 @@ def observe_run(row: SearchRun, folder: Path, schedule: NextSchedule, moves: Mov
     row.overloaded_s = round(measure_overload_s(events), 1)
     faults: Mapping[str, Any] = next((event["faults"] for event in events if event["event"] == "faults"), {})
     row.impossible = [kind for kind, facts in faults.items() if not facts["possible"]]
+    places: Mapping[str, Any] = next((event for event in events if event["event"] == PLACES), {})
+    row.places = {place: places["tried"].get(place, 0) for place in places.get("seen", ())}
     if moves is None:
         return
     times = [feature_times[feature] for feature in row.features]
@@ -47,7 +50,8 @@ def observe_run(row: SearchRun, folder: Path, schedule: NextSchedule, moves: Mov
         row.steps = credit_steps(schedule.steps, row.lines, times, moves.failover_s)
     played: Mapping[str, Any] = next((event for event in events if event["event"] == EPISODES_EVENT), {})
     row.left_out, row.failover_s = list(played.get("left_out", ())), played.get("measured_failover_s", 0.0)
-    if schedule.strategy == EPISODES and row.is_decided and not played and not row.steps:  # on this cluster, the default is the mix
+    has_begun_episode = any(event["event"] == EPISODE_EVENT for event in events)
+    if schedule.strategy == EPISODES and row.is_decided and not played and not has_begun_episode:  # on this cluster, the default is the mix
         row.left_out = list(moves.episodes)
     # A chain takes away the winner at the line that it has chosen. Its runs would make that line seem to come without a victory.
     if moves.episodes and schedule.strategy != CHAINS:

@@ -29,9 +29,10 @@ from splitbrain.harness.store.plan import Plan
 
 EPISODES, CHAINS, COMPOSED, MUTATED, DRAWN = "episodes", "chains", "composed", "mutated", "drawn"
 STREAMS = "streams"
+AT_PLACES = "crashes at rare file operations"
 # The turns on a system with episodes. A few minutes hold only about eight runs, too few to learn which strategy is best.
 AS_DEFAULT = "as default"  # a turn with the default's own order, whose first episodes find the most
-TURNS = (AS_DEFAULT, EPISODES, CHAINS, AS_DEFAULT, CHAINS, EPISODES, CHAINS, EPISODES, COMPOSED, EPISODES, CHAINS, MUTATED, STREAMS)
+TURNS = (AS_DEFAULT, EPISODES, CHAINS, AS_DEFAULT, CHAINS, AT_PLACES, CHAINS, EPISODES, COMPOSED, AT_PLACES, CHAINS, MUTATED, STREAMS)
 RANDOM_SHARE = 0.1  # so that the search still reaches whatever random faults reach
 MIN_STRATEGY_SHARE = 0.2  # of the other schedules, mutating and composing each get at least this share
 RUNS_BEFORE_MUTATION = 5  # finished runs before any schedule is mutated
@@ -121,6 +122,8 @@ class ScheduleChooser:
         turn, scores = TURNS[(number - 1) % len(TURNS)], self.corpus.score_traits()
         if turn == AS_DEFAULT:
             return NextSchedule(strategy=EPISODES)
+        if turn == AT_PLACES and self._has_places(moves):
+            return NextSchedule(GeneratedSchedule([], AT_PLACES, moves.place_episodes), strategy=EPISODES)
         if turn == CHAINS and not self.no_points and (learned := self.election_lines):
             generated, steps = compose_chains(learned, moves.failover_s, self.plan.time_limit, scores, rng)
             return NextSchedule(generated, steps=steps, strategy=CHAINS)
@@ -137,9 +140,14 @@ class ScheduleChooser:
         generated = compose_episodes(self.episodes, background, moves.failover_s, scores, rng)
         return NextSchedule(generated, strategy=EPISODES, background=background)
 
+    def _has_places(self, moves: Moves) -> bool:
+        """Return whether the nodes can be traced and use files, as far as the runs so far show."""
+        runs = [run for run in self.corpus.runs if run.how == AT_PLACES and run.is_decided]
+        return bool(moves.place_episodes) and (not runs or any(run.places for run in runs))
+
     def _check_points(self) -> None:
         if self.plan.compose_files:
-            self.give_up_points("they need traced system calls, and a search does not trace a copy")
+            self.give_up_points("they need traced system calls, and a search does not trace the output of a copy")
             return
         try:
             check_points_supported(self.plan, set_up(self.plan).cluster)

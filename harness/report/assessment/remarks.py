@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost, measure_longest_outage
 from splitbrain.harness.check.assessment import lacks_only_time
 from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED
+from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.assessment.rows import (
     describe_absence,
@@ -26,6 +27,7 @@ from splitbrain.harness.report.assessment.rows import (
     waits_for_node,
 )
 from splitbrain.harness.report.broken_containers import describe_broken_containers
+from splitbrain.harness.report.episodes import describe_places
 from splitbrain.harness.report.fault_costs import describe_accepted_loss
 from splitbrain.harness.report.headline import REST_LABEL
 from splitbrain.harness.report.outline import Part
@@ -239,6 +241,11 @@ def _describe_episodes(results: Results) -> Iterator[str]:
         if "needed_s" in facts:
             sentence += f"; --nemesis default --time-limit {facts['needed_s']} plays all"
         yield sentence
+        own = results.parts[row.part]
+        if places := describe_places(own.coverage):
+            yield f"{row.service}: {places}"
+        else:
+            yield from (f"{row.service}: {each.says}: {each.step}" for each in own.unreached if each.code == PLACES)
     yield from (f"{part.service}: {describe_absence(part)}" for part in assessed.not_played if part.failure == EPISODES)
 
 

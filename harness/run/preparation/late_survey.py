@@ -57,7 +57,7 @@ def _follow(decision: Decision, setup: Setup) -> None:
     if decision.system is None or not decision.system.answered:  # the limits that an earlier survey has found still hold
         plan.admission = msgspec.structs.replace(plan.admission, hazards=decided.admission.hazards)
         return
-    plan.admission = msgspec.structs.replace(decided.admission, warned=plan.admission.warned)
+    plan.admission = msgspec.structs.replace(decided.admission, warned=plan.admission.warned, untraced=plan.admission.untraced)
     plan.concurrency = decided.concurrency
     if not decision.request.is_assessment:  # that gives each of its runs a limit
         plan.time_limit = decided.time_limit

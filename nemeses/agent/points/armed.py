@@ -7,9 +7,11 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from .places import Visit
 from .syscalls import Syscall
 
 MAX_SEEN = 1000  # distinct calls that a point remembers
+START_PASSES = 3  # for each rank; every kill causes a start, and two starts differ less than two elections
 Call = tuple[str, str, str]  # (call, path, destination of a rename or link)
 
 
@@ -67,3 +69,25 @@ class ArmedPoint:
         """Return what the point saw, for the explanation of why it was not reached."""
         seen = [[*call, count] for call, count in self.seen.most_common()]
         return {"matches": max(self.matches.values(), default=0), "seen": seen, "refused": self.refused}
+
+
+class RarePoint(ArmedPoint):
+    """A point that waits for any rare call, of nodes that are starting or of the others.
+
+    It lets a node pass a tried place as often as that place's rank says. So it gets to the less tried places behind it.
+    """
+
+    def __init__(self, request: dict[str, Any]) -> None:
+        no_call = {"calls": (), "path": "", "to": ""}
+        super().__init__({**request, "moment": "", "nth": 1, "text": "", "pattern": no_call, "following": None})
+        self._ranks: dict[str, int] = request["ranks"]
+        self._while_starting: bool = request["while_starting"]
+        self._visits: Counter[tuple[str, str]] = Counter()  # by (node, place)
+
+    def takes(self, node: str, visit: Visit) -> bool:
+        """Count a rare call, and return whether to hold it."""
+        if visit.is_starting != self._while_starting:
+            return False
+        self._visits[node, visit.place] += 1
+        passes_per_rank = START_PASSES if visit.is_starting else 1
+        return self._visits[node, visit.place] > passes_per_rank * self._ranks.get(visit.place, 0)

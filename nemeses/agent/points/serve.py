@@ -15,8 +15,9 @@ from typing import Any
 from ..busy import scale_timeout, set_slowdown
 from ..errors import Refused, format_error
 from ..json_lines import STDIN, LineReader, LineWriter, encode_line, run_command
-from .armed import ArmedPoint
+from .armed import ArmedPoint, RarePoint
 from .launcher import build_launcher, seccomp_mechanism
+from .places import Places
 from .syscalls import build_filter
 from .tracer import Tracer
 
@@ -76,7 +77,18 @@ class Session:
     def do_arm(self, request: dict[str, Any]) -> None:
         """Arm a point."""
         self.tracer.release(request["key"])
-        self.tracer.points[request["key"]] = ArmedPoint(request)
+        self.tracer.points[request["key"]] = RarePoint(request) if "ranks" in request else ArmedPoint(request)
+
+    def do_places(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Return the places of the rare calls since the first such command."""
+        if self.tracer.places is None:
+            self.tracer.places = Places(time.monotonic(), {service.node: service.start for service in self.tracer.services.values()})
+        return {"places": sorted(self.tracer.places.seen)}
+
+    def do_held(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Say whether a point still holds its thread."""
+        self.tracer.collect_stops()
+        return {"held": self._is_held(request["key"])}
 
     def do_release(self, request: dict[str, Any]) -> dict[str, Any]:
         """Disarm or release a point."""

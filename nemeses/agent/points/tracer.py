@@ -29,10 +29,11 @@ from typing import Any
 from ..clock.ptrace import DETACH, GETREGSET, INTERRUPT, NT_PRSTATUS, SEIZE, WAIT_ALL, _ptrace
 from ..processes.procfs import read_stat
 from ..processes.tracing import explain_child_refusal
-from .armed import ArmedPoint, Call
+from .armed import ArmedPoint, Call, RarePoint
 from .calls import decode_call, read_status
 from .failures import Answer, Failures
 from .launcher import SYS_PIDFD_SEND_SIGNAL, adopt_launcher, call_linux
+from .places import SYSTEM_FOLDERS, Places, Visit
 from .syscalls import ALWAYS_FILTERED, AUDIT_ARCHES, MACHINE, Syscall, select_syscalls
 from .untraced import decode_untraced
 from .writes import Write, begin_write, locate_write, read_text
@@ -74,6 +75,7 @@ class Tracer:
     recorded    the calls to record; `records` has them as (time, node, start, process, thread, call, path, destination),
                 and if "details" is among them, a write has the fields of `Write` too
     hits        the descriptions of held calls that the harness has not fetched yet
+    places      finds the rare calls, once the harness has asked for that
     suspended   no new thread is held, because the clock fault needs ptrace
     unseen      why a call could not be read, so that records and counts are incomplete; "" if all could
     """
@@ -87,6 +89,7 @@ class Tracer:
         self.records: list[tuple[Any, ...]] = []
         self.hits: list[dict[str, Any]] = []
         self.failures = Failures()
+        self.places: Places | None = None
         self.suspended = False
         self.unseen = ""
 
@@ -146,7 +149,7 @@ class Tracer:
             return self.failures.answer_held(key, syscall, service.find_process(tid), tid, arguments, set(service.processes.values()))
         elif self.failures.following and (answer := self.failures.answer_following(syscall, service.find_process(tid), tid, arguments)):
             return answer
-        elif (self.points or self.recorded) and (point := self._observe(service, syscall, tid, arguments)) is not None:
+        elif (self.points or self.recorded or self.places) and (point := self._observe(service, syscall, tid, arguments)) is not None:
             service.repeats[notification[1:]] = point.key
             return 0, ERESTARTNOINTR
         return None
@@ -171,14 +174,31 @@ class Tracer:
             self.records.append((time.monotonic_ns(), service.node, service.start, pid, tid, *call, *details))
         waiting = [point for point in self.points.values() if not point.thread and service.node in point.nodes]
         reached = [each for each in waiting if each.is_reached(service.node, call, previous, lambda: read_text(syscall, tid, arguments))]
+        visit = self._note_visit(service, call)
+        if visit is not None and not self._holds_thread(service.node):
+            # The point that was armed last goes first, since it waits for a particular occasion.
+            reached += [each for each in reversed(waiting) if isinstance(each, RarePoint) and each.takes(service.node, visit)]
         if not reached or self.suspended:
             return None
         point = reached[0]  # the others take their next match
         write = locate_write(syscall, tid, arguments) if call[0] == "write" else Write()
         point.hit = {"node": service.node, "start": service.start, "pid": pid, "previous": point.select_previous(previous)}
         point.hit.update(call=call[0], path=call[1], to=call[2], **write._asdict())
+        if visit is not None and isinstance(point, RarePoint):
+            point.moment = visit.moment
+            point.hit.update(place=visit.place, quiet_s=round(visit.quiet_s, 3))
         point.syscall = syscall, arguments
         return point if self._seize(point, tid) and point.moment == "before" else None
+
+    def _note_visit(self, service: Service, call: Call) -> Visit | None:
+        if self.places is None:
+            return None
+        if service.data == "/" and call[1].startswith(SYSTEM_FOLDERS):  # its volumes have no other folder in common
+            return None
+        return self.places.observe(service.node, service.start, call, time.monotonic())
+
+    def _holds_thread(self, node: str) -> bool:
+        return any(point.hit["node"] == node for point in self.held.values())
 
     def begin_write(self, point: ArmedPoint) -> None:
         """Put the data of the write before which a thread is held into the page cache. The thread must never continue."""

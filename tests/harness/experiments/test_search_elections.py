@@ -240,6 +240,20 @@ def test_an_option_of_one_workload_keeps_that_workload(words, tmp_path, monkeypa
     assert len({plan.workload for plan in runs.plans}) == 1 and {plan.time_limit for plan in runs.plans} == {7}
 
 
+def test_a_resumed_search_tells_its_runs_which_places_were_tried(tmp_path, monkeypatch):
+    runs = Runs(monkeypatch)
+
+    def crash_at_place(*arguments, **options):
+        result = runs(*arguments, **options)
+        with (result.folder / "events.jsonl").open("a") as events:
+            print(json.dumps({"event": "places", "time": 60 * S, "seen": ["first", "second"], "tried": {"first": 2}}), file=events)
+        return result
+
+    monkeypatch.setattr(loop, "run_in_subprocess", crash_at_place)
+    assert search(tmp_path, 1, "etcd") == 0 and search(tmp_path, 1, "etcd") == 0
+    assert [plan.tried_places for plan in runs.plans] == [{}, {"first": 2, "second": 0}]
+
+
 def test_an_anomaly_is_shrunk_and_replayed_with_its_own_workload(tmp_path, monkeypatch, capsys):
     runs = Runs(monkeypatch, lambda plan, schedule: plan.workload != "set")
     assert search(tmp_path, 500, "etcd", "--stop-on-anomaly") == 1

@@ -81,7 +81,9 @@ class CopyContainers:
         if replacement.launch is not None:
             successor.change_launch(replacement.launch)
         if replacement.launcher:
-            successor.start_through(LAUNCHER)
+            successor.start_through(LAUNCHER, replacement.keeps_restart_policy)
+            if self._engine.image_id(old["Config"]["Image"]) == old["Image"]:  # fixes depend on the image's name
+                successor.config["Image"] = old["Config"]["Image"]
         if replacement.emptied:  # first, because Docker fills an empty volume with the image's files when it creates a container
             self._empty_volumes([mount["Name"] for mount in old["Mounts"] if mount["Destination"] in replacement.emptied])
         new = self._create(f"{name}-next", successor, old)  # if this fails, the old one can start again

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from splitbrain.harness.clusters.docker.attach import NUMBER, SERVICE
+from splitbrain.harness.clusters.docker.created import LAUNCHER
 from splitbrain.harness.core.protocols.containers import Launch
 
 Json = Mapping[str, Any]
@@ -33,12 +34,14 @@ class Successor:
 
     @classmethod
     def derive(cls, inspection: Json) -> Successor:
-        """Return the settings of an equal container, which also has the same anonymous volumes."""
+        """Return the settings of an equal container, which also has the same anonymous volumes, but is not traced."""
         inspection = copy.deepcopy(inspection)
         host = inspection["HostConfig"]
         host["Mounts"] = _list_mounts(inspection)
         host["Binds"] = [bind for bind in host.get("Binds") or () if bind.startswith("/")]  # the others are volumes
         config = {**inspection["Config"], "Image": inspection["Image"], "Volumes": None, "HostConfig": host}
+        if LAUNCHER in (config.get("Entrypoint") or ()):
+            config["Entrypoint"] = config["Entrypoint"][1:] or [""]
         networks = inspection["NetworkSettings"]["Networks"] or {}
         return cls(config, {name: {key: each.get(key) for key in ENDPOINT_SETTINGS} for name, each in networks.items()})
 
@@ -57,15 +60,16 @@ class Successor:
 
     def change_launch(self, launch: Launch) -> None:
         """Start with this command and environment. The entry point keeps its number of words."""
-        length = len(self.config.get("Entrypoint") or ())
+        length = len([word for word in self.config.get("Entrypoint") or () if word])
         self.config["Entrypoint"] = list(launch.command[:length]) or [""]
         self.config["Cmd"] = list(launch.command[length:])
         self.config["Env"] = [f"{name}={value}" for name, value in launch.env.items()]
 
-    def start_through(self, launcher: str) -> None:
-        """Put a program before the entry point. It waits for the run, so Docker must not restart the container by itself."""
+    def start_through(self, launcher: str, keeps_restart_policy: bool = False) -> None:
+        """Put a program before the entry point. It waits for the run, also when Docker restarts the container by itself."""
         self.config["Entrypoint"] = [launcher, *filter(None, self.config.get("Entrypoint") or ())]
-        self.config["HostConfig"]["RestartPolicy"] = {"Name": "no"}
+        if not keeps_restart_policy:
+            self.config["HostConfig"]["RestartPolicy"] = {"Name": "no"}
 
     def make_replica(self, number: int, data: Collection[str]) -> None:
         """Become a further container of the service, with new anonymous volumes at the paths `data`."""

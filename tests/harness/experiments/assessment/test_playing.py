@@ -143,6 +143,22 @@ def test_each_row_has_one_fault_and_a_load_that_counts_losses(project):
     assert 0 < episodes.plan.round_limit < 300
 
 
+def test_only_the_episodes_are_traced_and_get_a_fresh_copy_if_that_fails(project, monkeypatch):
+    traced = []
+
+    def complete_run(run, imitated=single_run.complete_run):
+        end = imitated(run)
+        traced.append("point" in run.setup.schedule(NODES).effects)
+        if not traced[-1]:
+            return end
+        (end.folder / "events.jsonl").write_text('{"time": 0, "event": "traced-start-failed", "says": "sudo failed"}\n')
+        return single_run.RunEnd(end.folder, None, 254)
+
+    monkeypatch.setattr(single_run, "complete_run", complete_run)
+    assert main(["run", *COPY]) == 0
+    assert traced == [*(False for _ in ROWS), True, False] and project.started == 2
+
+
 def test_a_finding_hides_no_row_and_needs_no_episodes(project):
     project.outcomes = {"primary-stop": LOSS, "power-cut": LOSS}
     assert main(["run", *COPY]) == 1

@@ -147,7 +147,7 @@ def test_each_later_repeat_inspects_the_system_again(project, monkeypatch):
     folder = project.store_run_from_before_the_data(by_mix, "kill")
     options = {"target": str(folder), "yes": False, "allow_commands": True, "allow_code": True}
     *_, repeat = repeat_command._prepare(folder, None, options, set(options), prepare_run, contextlib.ExitStack())
-    monkeypatch.setattr(single_run, "complete_run", lambda run: run.setup.plan.admission.inspected)
+    monkeypatch.setattr(repeat_command, "run_plan", lambda plan, *_: plan.admission.inspected)
     assert [repeat(1), repeat(2)] == [True, False]
 
 

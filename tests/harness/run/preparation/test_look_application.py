@@ -297,7 +297,7 @@ def test_faults_on_other_services_are_counted_apart(on_target, valid, line):
 
 def test_the_equivalent_command_has_the_same_plan(detected, capsys, monkeypatch):
     plans = []
-    monkeypatch.setattr(run_command, "run_and_report", lambda plan, *rest: plans.append((plan, rest[:-1])) or 0)  # not the decision
+    monkeypatch.setattr(run_command, "run_and_report", lambda plan, *rest: plans.append((plan, rest[:-2])) or 0)  # no decision or copy
     typed = "--seed 7 --rate 50 --concurrency 4 --op-timeout 3 --healthy 0 --final-wait 30 -w reads=0.1 -w removes=0.2 --interval 3"
     typed += " --consistency sequential --timeout 9 --memory 999 --store 'my runs' --keep-data --stop-on-anomaly --junit j.xml --no-html"
     assert main(shlex.split(f"run --compose market --time-limit 10 {typed}")) == 0
