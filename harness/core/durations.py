@@ -15,6 +15,7 @@ from typing import Any
 from splitbrain.harness.core.errors import UsageError
 
 # The limits on what a fault may cost, by their names in plans, schedules and the Python API.
+CAP_SEPARATOR = ", at most "
 LIMITS = ("max_outage", "max_latency", "max_loss")
 _NUMBER = r"\d++(?:\.\d++)?"
 _UNIT = r"(?:ms|s|m|h|T)"
@@ -46,6 +47,11 @@ def parse_seconds(value: Any, failover_s: float, location: str, signed: bool = F
 def is_time(value: Any) -> bool:
     """Return True if the value has the form of a time."""
     return (isinstance(value, int | float) and not isinstance(value, bool)) or (isinstance(value, str) and bool(_TIME.fullmatch(value)))
+
+
+def is_deadline(value: Any) -> bool:
+    """Return True if a value of `until` is a time, which may have a cap, and not a condition."""
+    return is_time(value.partition(CAP_SEPARATOR)[0] if isinstance(value, str) else value)
 
 
 def format_time(value_s: float) -> str:

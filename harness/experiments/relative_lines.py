@@ -13,7 +13,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.durations import is_time
+from splitbrain.harness.core.durations import is_deadline
 
 Line = Mapping[str, Any]
 TRIGGER_KEYS = ("at", "every", "when", "after", "from", "times", "optional")
@@ -132,7 +132,7 @@ def _mentions(condition: Any, name: str) -> bool:
 
 def _has_ending_condition(line: Line) -> bool:
     """Return whether a condition may end the line's fault. A time in `until` only ends its repetitions."""
-    return not all(map(is_time, _as_list(line.get("until", []))))
+    return not all(map(is_deadline, _as_list(line.get("until", []))))
 
 
 def _as_list(value: Any) -> list[Any]:

@@ -32,6 +32,8 @@ def explain_untraced(plan: Plan, target: Target, cluster: type[Cluster]) -> str:
         return "test the database alone, since tracing begins with its restart"
     if why := plan.admission.unsuitable.get("kill"):
         return f"tracing begins with a restart, and {why}"
+    if why := target.explain_manual_restart():
+        return why
     return "the nodes have no files" if target.network is not None else ""
 
 
@@ -43,6 +45,10 @@ def explain_default_without_places(plan: Plan) -> str:
         return f"omit -{excluded[0]} from --nemesis"
     if plan.compose_files and not plan.has_only_default_faults:  # an upgrade, for example, would replace the traced containers
         return "--nemesis default"
+    if plan.max_latency:
+        return "omit --max-latency, since tracing and held threads slow requests down"
+    if plan.set_up:
+        return "--schedule rare-places, if --set-up changes only volumes: tracing needs new containers"
     if plan.max_fault_phase_s < MIN_PLACES_LIMIT_S:
         return f"--nemesis default --time-limit {MIN_PLACES_LIMIT_S:g}"
     return ""

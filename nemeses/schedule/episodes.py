@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core import defaults
-from splitbrain.harness.core.durations import is_time, parse_seconds
+from splitbrain.harness.core.durations import is_deadline, parse_seconds
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster
 from splitbrain.harness.core.reach import REINSTALL_STEP
@@ -146,7 +146,7 @@ def _check_line(raw: Mapping[str, Any], line: Line, location: str, context: Sche
         raise UsageError(f"{location}: this fault has no `for`, so its episode might never end", way_out='add for = "3T"')
     repeats = "every" in raw and not {"at", "when"} & set(raw)
     until = raw.get("until", [])
-    has_last_start = any(map(is_time, until if isinstance(until, list) else [until]))  # a condition ends only one repetition
+    has_last_start = any(map(is_deadline, until if isinstance(until, list) else [until]))  # a condition ends only one repetition
     if line.point is not None and not has_last_start:
         raise UsageError(f"{location}: its episode might wait for this crash point forever", way_out='add until = "10s"')
     if repeats and "times" not in raw and not has_last_start:

@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.aliases import Aliases
-from splitbrain.harness.core.durations import LIMITS, is_time, parse_seconds
+from splitbrain.harness.core.durations import CAP_SEPARATOR, LIMITS, is_deadline, parse_seconds
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.fault import Fault
@@ -353,8 +353,8 @@ def _parse_until(raw: Mapping[str, Any], location: str, context: ScheduleContext
     """Split `until` into (the time after which the line no longer begins, the conditions that end its fault)."""
     given = raw.get("until", [])
     parts = _as_list(given)
-    times = [parse_seconds(part, context.failover_s, f"{location}: until") for part in parts if is_time(part)]
-    texts = [part for part in parts if not is_time(part)]
+    times = [part for part in parts if is_deadline(part)]
+    texts = [part for part in parts if not is_deadline(part)]
     if not all(isinstance(text, str) for text in texts) or len(times) > 1:
         hint = 'use until = "50s", until = "NAME begins", or both: until = ["50s", "NAME begins"]'
         raise UsageError(f"{location}: until = {given!r} is neither a time nor a condition", way_out=hint)
@@ -362,7 +362,10 @@ def _parse_until(raw: Mapping[str, Any], location: str, context: ScheduleContext
         raise UsageError(
             f"{location}: `until` with a time requires `every` or `when`", way_out='to end a fault, set its duration: for = "8s"'
         )
-    return min([context.time_limit_s, *times]), texts
+    if times and isinstance(times[0], str):
+        times = times[0].split(CAP_SEPARATOR)
+    ends = [parse_seconds(time, context.failover_s, f"{location}: until") for time in times]
+    return min([context.time_limit_s, *ends]), texts
 
 
 def _start_times(

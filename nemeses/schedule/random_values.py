@@ -12,11 +12,10 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.durations import parse_seconds
+from splitbrain.harness.core.durations import CAP_SEPARATOR, parse_seconds
 from splitbrain.harness.core.errors import UsageError
 
 RANGE_SEPARATOR = ".."
-CAP_SEPARATOR = ", at most "
 NUMBER_CHARS = "+-.0123456789"
 
 
