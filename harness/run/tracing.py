@@ -32,6 +32,8 @@ def explain_untraced(plan: Plan, target: Target, cluster: type[Cluster]) -> str:
         return "test the database alone, since tracing begins with its restart"
     if why := plan.admission.unsuitable.get("kill"):
         return f"tracing begins with a restart, and {why}"
+    if plan.copy is not None and plan.copy.jobs:
+        return f"tracing needs new containers, which could lose what the one-shot service {plan.copy.jobs[0]} has set up"
     if why := target.explain_manual_restart():
         return why
     return "the nodes have no files" if target.network is not None else ""

@@ -9,6 +9,7 @@ from splitbrain.harness.clusters.ssh.cluster import SshCluster
 from splitbrain.harness.core.fault_gate import load_faults
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.points import POINT_EFFECT, TRACED
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.run.setup import set_up
@@ -62,3 +63,9 @@ def test_a_refused_sudo_withdraws_only_violations(tmp_path, valid, expected):
     context = CheckContext(events=events, logs=RunLogs(tmp_path), service_lines=ServiceLines(tmp_path, events))
     (verdict,) = discard_if_tracing_harmed({"exits": Verdict(valid)}, context).values()
     assert verdict.valid == expected
+
+
+@pytest.mark.parametrize("jobs", [(), ("init",)])
+def test_a_copy_that_a_job_has_set_up_keeps_its_containers(jobs):
+    setup = set_up(Plan("etcd", nemesis=["default"], round_limit=300.0))
+    assert is_traced(setup, compose_files=["compose.yaml"], copy=Copy("id", "sb-id", "compose.json", jobs=jobs)) == (not jobs)

@@ -87,6 +87,7 @@ class Copy(msgspec.Struct, frozen=True):
     original  the names by which a command would reach the original: its project first, then its containers, volumes and networks
     disks     the report on its disks, as `copies/disks.py` describes it
     notes     how it differs from the original in ways that can matter for a verdict
+    jobs      the one-shot services that have run at its start
     """
 
     id: str
@@ -97,6 +98,7 @@ class Copy(msgspec.Struct, frozen=True):
     notes: tuple[str, ...] = ()
     original_ports: tuple[PublishedPort, ...] = ()  # those that the Engine reports come before those that only the file has
     advertised: tuple[AdvertisedAddress, ...] = ()
+    jobs: tuple[str, ...] = ()
 
     @property
     def environment(self) -> dict[str, str]:

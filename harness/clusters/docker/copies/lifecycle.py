@@ -102,10 +102,11 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         readiness = ReadinessWait(engine, copy.project, say, settings.ready_timeout_s, _workers[source])
         with engine.translate_errors("starting the copy"):
             notes = _start_copy(engine, compose, copy, readiness, source.set_up, settings.ready_timeout_s, say)
+            jobs = readiness.list_jobs()
         removal.callback(_remember_workers, source, readiness)
         for note in notes:
             say(f"note: {note}")
-        yield msgspec.structs.replace(copy, notes=(*copy.notes, *notes))
+        yield msgspec.structs.replace(copy, notes=(*copy.notes, *notes), jobs=jobs)
 
 
 def _remember_workers(source: CopySource, readiness: ReadinessWait) -> None:

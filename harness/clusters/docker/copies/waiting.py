@@ -99,6 +99,11 @@ class ReadinessWait:
             if _get_health(container) == "unhealthy":
                 self._fail(container, "is unhealthy", LONGER_START_PERIOD)
 
+    def list_jobs(self) -> tuple[str, ...]:
+        """Return the one-shot services that have ended."""
+        ended = [container for container in self._inspect_containers() if container["State"]["Status"] in ("exited", "restarting")]
+        return tuple(dict.fromkeys(map(_get_service, ended)))
+
     def list_workers(self) -> set[str]:
         """Return the services that were waited for in vain, and have still neither finished nor opened a port."""
         if not self.notes:

@@ -196,3 +196,8 @@ def test_a_jmx_port_does_not_make_a_server_ready(world, monkeypatch, command, ea
     monkeypatch.setattr(waiting, "read_listening_ports", lambda *_: {"": early_ports if world.now < 20 else (5432, *early_ports)})
     world.wait(db=lambda now: State(processes=(command,)))
     assert world.now == (0 if is_ready_early else 20)
+
+
+def test_the_services_that_have_ended_are_jobs(world):
+    world.services = {"db": lambda _: SERVING, "init": lambda _: DONE}
+    assert waiting.ReadinessWait(world, "sb-abcdef", print).list_jobs() == ("init",)
