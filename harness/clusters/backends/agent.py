@@ -420,7 +420,9 @@ class AgentBackend(AgentSession):
         async with self._lock_for_start(nodes):
             reports = await self._start_now(nodes, even_if_held)
         failed = [node for node, report in reports.items() if not report["in_place"]]
-        if failed and self.host.shared:
+        if failed and not self.host.shared:  # one that was running a moment ago may have given up its start by design
+            failed = [node.name for node in self.host.nodes if node.name in failed and node.instance and node.instance.early_exits]
+        if failed:
             await asyncio.sleep(START_RETRY_DELAY_S)
             async with self._lock_for_start(failed):
                 reports |= await self._start_now(failed, even_if_held)

@@ -1,10 +1,11 @@
 """A server that gives up its start by design is started again. Any other exit stays a finding, and no fault is undone."""
 
 from types import SimpleNamespace
-from unittest.mock import MagicMock, Mock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
+from splitbrain.harness.clusters.backends import agent
 from splitbrain.harness.clusters.docker import followed_nodes
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.core.protocols.containers import Instance
@@ -58,3 +59,12 @@ def test_a_node_that_a_fault_keeps_down_is_not_started_until_its_heal(cluster):
     cluster._nodes.start_all([NODE], {})
     cluster._nodes.start.reset_mock()
     assert exit_after(cluster, b"no quorum") == (False, True)
+
+
+@pytest.mark.parametrize(("node", "is_healed"), [(NODE, True), (Node("n1", 0), False)])
+async def test_giving_up_during_a_heal_does_not_fail_it(monkeypatch, node, is_healed):
+    monkeypatch.setattr(agent, "START_RETRY_DELAY_S", 0)
+    backend = MagicMock(host=SimpleNamespace(nodes=[node], shared=False))
+    backend._start_now = AsyncMock(side_effect=[{"n1": {"in_place": False}}, {"n1": {"in_place": True}}])
+    evidence = await agent.AgentBackend._start(backend, ["n1"])
+    assert evidence["in_place"] is is_healed
