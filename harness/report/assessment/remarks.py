@@ -167,7 +167,11 @@ def _describe_beyond_table(row: AssessedRow, own: Results) -> str:
 
 
 def _describe_doubts(row: AssessedRow, own: Results) -> list[str]:
-    return [] if lacks_only_time(row) else [reason.describe() for reason in row.reasons]
+    """Return why a row has no verdict. Remarks that a valid row may have too would bury that."""
+    if lacks_only_time(row):
+        return []
+    decisive = [reason for reason in row.reasons if reason.code not in SHOWN_ELSEWHERE]
+    return [reason.describe() for reason in decisive or row.reasons]
 
 
 def _describe_remarks(row: AssessedRow, own: Results) -> list[str]:
