@@ -73,7 +73,7 @@ def test_isolated_leader_loses_records_only_with_acks_1(tmp_path):
 def test_lone_leader_loses_records_until_fixed(tmp_path, is_unclean, fault, down_s):
     file = write_cluster(tmp_path, SEPARATE, {"min.insync.replicas": 1, "unclean.leader.election.enable": is_unclean})
     (tmp_path / "faults.toml").write_text(LONE_LEADER.format(fault=fault, down_s=down_s))
-    faults = ("--schedule", "faults.toml", "--time-limit", 12 + down_s)
+    faults = ("--schedule", "faults.toml", "--time-limit", 30 + down_s)  # once fixed, it serves only after the leader is back
 
     results, missing = run_and_count(tmp_path, [file], *faults)
     assert results["valid"] is False
