@@ -26,8 +26,8 @@ from splitbrain.harness.store.files import is_regular_file
 from splitbrain.harness.store.results import Results
 
 EPISODES_UNDECIDED = "episodes-undecided"
-# More time would have settled these reasons of the episodes.
-LACK_OF_TIME = frozenset({"fault-not-tested", "not-exercised", "idle-line", "too-few-operations", "allowed-anomalies"})
+# More time would have settled these reasons of the episodes. The last two are remarks, and no doubts.
+LACK_OF_TIME = frozenset({"fault-not-tested", "not-exercised", "idle-line", "too-few-operations", "allowed-anomalies", "loss-accepted"})
 _SEVERITY: dict[bool | str, int] = {True: 0, "unknown": 1, False: 2}
 Item = TypeVar("Item")
 

@@ -20,7 +20,7 @@ from splitbrain.harness.core.aliases import list_node_aliases
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.verdict import Anomaly, AtEnd
+from splitbrain.harness.core.verdict import Anomaly, AtEnd, Reason, join_reasons
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.assessment import playing, stage
 from splitbrain.harness.run.preparation import facts
@@ -497,3 +497,14 @@ def test_a_broken_node_is_announced_on_a_line_of_its_own(project, capsys):
     project.outcomes = {"replica-restart": BROKEN | {"anomalies": [Anomaly("not-recovered", "it keeps failing", [])]}}
     main(["run", *RUNNING])
     assert "it keeps failing" in map(str.strip, capsys.readouterr().err.splitlines())
+
+
+@pytest.mark.parametrize(("other_reason", "code"), [("loss-accepted", 0), ("not-healed", 2)])
+def test_only_real_doubts_about_short_episodes_count(project, capsys, other_reason, code):
+    reasons = [Reason(other_reason, "OTHER"), Reason("fault-not-tested", "UNPLAYED")]
+    project.outcomes = {"": {"valid": "unknown", "reason": join_reasons(reasons), "reasons": reasons}}
+    assert main(["run", *COPY]) == code
+    if code:
+        printed = capsys.readouterr().out
+        assert "OTHER" in printed
+        assert "UNPLAYED" not in printed
