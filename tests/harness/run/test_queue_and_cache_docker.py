@@ -130,3 +130,12 @@ def test_cache_of_a_copy_is_emptied_and_the_count_is_that_of_sql(tmp_path):
         assert count_lost(results) == results["availability"][-1]["lost"] == len(find_lost(tmp_path, f"sb-{copy_id}"))
     finally:
         run_splitbrain(tmp_path, "heal", "--compose", file)
+
+
+def test_an_assessment_counts_the_losses_of_an_application_by_failure(tmp_path):
+    file = write_project(tmp_path, POSTGRES + LOSSY, {})
+    (tmp_path / "api.toml").write_text(SYSTEM_FILE + READ + LIST)
+    run_splitbrain(tmp_path, "run", "api.toml", "--compose", file, "--yes")
+    rows = json.loads((tmp_path / "store/latest/results.json").read_text())["assessment"]
+    losses = {row["failure"]: row["lost"] > 0 for row in rows}
+    assert losses == {"primary-stop": False, "primary-kill": True, "primary-isolation": False, "power-cut": True}

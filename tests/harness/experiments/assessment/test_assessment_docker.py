@@ -5,6 +5,7 @@ import signal
 import subprocess
 import sys
 import time
+from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
@@ -14,6 +15,7 @@ from testkit.harness.copies import REDIS, assert_nothing_remains, prepare_image,
 from testkit.harness.official_images import build_stand_in
 
 pytestmark = [pytest.mark.cluster, pytest.mark.docker, pytest.mark.long, pytest.mark.timeout(900)]
+PATRONI = Path(__file__).parents[4] / "examples" / "patroni" / "compose.yaml"
 IN_MEMORY = ["redis-server", "--save", "", "--protected-mode", "no"]
 FIRST_START_ONLY = "while ! pg_basebackup -h one -R -c fast -D $$PGDATA; do sleep 1; done; chmod 700 $$PGDATA; exec postgres"
 
@@ -69,3 +71,12 @@ def test_ctrl_c_gives_the_rows_so_far(tmp_path):
     print(f"it ended {time.monotonic() - began:.1f} s after Ctrl-C")
     assert process.returncode == 130
     assert [(row["failure"], row["valid"]) for row in read_rows(tmp_path)] == [("primary-stop", True)]
+
+
+def test_a_row_goes_through_a_proxy(tmp_path):
+    done = run_splitbrain(tmp_path, "run", "--compose", PATRONI, "--via", "haproxy", "--nemesis", "assess,-kill,-partition,-power")
+    restart, stop = read_rows(tmp_path)
+    assert "haproxy" in (tmp_path / "store/latest" / stop["part"] / "plan.toml").read_text()
+    assert (restart["lost"], stop["lost"]) == (0, 0)
+    assert stop["writes_down_s"] > restart["writes_down_s"]
+    assert done.returncode == 0
