@@ -99,7 +99,7 @@ def test_a_search_aims_at_no_primary_if_the_users_file_names_none(tmp_path):
 
 def test_a_search_does_not_call_an_impossible_fault_untried():
     chooser = SimpleNamespace(moves=discover_moves(Plan("etcd", nemesis=["pause", "power"])), episodes=[])
-    corpus = SimpleNamespace(runs=[], list_unexercised=list)
+    corpus = SimpleNamespace(runs=[], list_unexercised=list, count_place_tries=dict)
     loop = SimpleNamespace(workloads=[], chooser=chooser, corpus=corpus, search=SimpleNamespace(plan=Plan("etcd", compose="db")))
     [untried] = [line for line in describe_coverage(loop) if "not yet" in line]
     assert "pause" in untried and "power" not in untried
