@@ -24,7 +24,7 @@ def explain_untraced(plan: Plan, target: Target, cluster: type[Cluster]) -> str:
         return plan.admission.untraced
     if plan.is_borrowed:
         return COPY_STEP
-    if not getattr(cluster, "traces_calls", False):
+    if not cluster.traces_calls:
         return f"the {plan.cluster} cluster cannot trace system calls"
     if plan.keep and not cluster.holds:
         return "omit --keep, since traced containers end with the run"
