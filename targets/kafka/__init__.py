@@ -133,7 +133,7 @@ class Kafka(Database):
         return self._topics.unsynced
 
     def list_caveats(self) -> Sequence[str]:
-        """Say which topics have one replica."""
+        """Say which topics have one replica, and whether one replica may acknowledge records alone."""
         return self._topics.caveats
 
     async def tidy(self, site: Site, prefix: str) -> int:

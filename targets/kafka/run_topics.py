@@ -50,6 +50,8 @@ class RunTopics:
                 configs = await read_topic_configs(connection, topics[:1])
             self.server_risks[broker.access.node.name] = fixes.list_server_risks(site, configs[topics[0]], options["acks"])
         self._names = topics
+        if any(fixes.LONE_LEADER in risks for risks in self.server_risks.values()):  # no single failure shows it
+            self.caveats.append(f"{fixes.LONE_LEADER.says}; a second failure can then lose them")
         if len(replicas) > 1 and options["acks"] == "1":
             self.client_risks = [fixes.LEADER_ACKS]
         if any(fixes.NO_FLUSH in self.server_risks[node.name] for node in replicas):

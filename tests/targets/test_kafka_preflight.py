@@ -151,6 +151,7 @@ async def test_risks_and_the_promise_follow_the_brokers_defaults(cluster, config
     await cluster.target.set_up(cluster.site)
     assert await cluster.target.read_server_risks(cluster.site.accesses(1)[0]) == risks
     assert (cluster.target.find_unsynced_replicas(cluster.site) is not None) == (fixes.NO_FLUSH in risks)
+    assert ("min.insync.replicas" in str(cluster.target.list_caveats())) == (fixes.LONE_LEADER in risks)
 
 
 def test_a_proxy_is_refused():
