@@ -21,7 +21,8 @@ from typing import Any
 import uvloop
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError
-from splitbrain.harness.core.protocols.cluster import Cluster, ClusterSpec
+from splitbrain.harness.core.protocols.cluster import Cluster, ClusterDefaults, ClusterSpec
+from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.target import Access, Node, Target
 from splitbrain.harness.core.readiness import await_ready, retry_hook
 from splitbrain.harness.run.orchestrator import _Orchestrator
@@ -108,7 +109,7 @@ async def _run_all(cluster: Cluster, plans: Sequence[Plan]) -> list[Path]:
 
 
 async def _run(cluster: Cluster, setup: Setup, folder: Path) -> None:
-    shared = setup._replace(cluster=lambda spec: _Shared(cluster, spec))
+    shared = setup._replace(cluster=with_defaults(lambda spec: _Shared(cluster, spec), ClusterDefaults))
     conductor = _Orchestrator(shared, folder, folder.name.rpartition("-")[2], quiet=True)
     try:
         await conductor._bring_cluster_up()

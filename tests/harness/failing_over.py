@@ -70,7 +70,7 @@ async def run_faults(folder, target_class, failover_s=None, **settings):
     def access(name):
         return Access(next(node for node in NODES if node.name == name), cluster, options, 1.0)
 
-    setup = Setup(plan, target, SetWorkload, {}, type(cluster), workload.context.nodes)
+    setup = Setup(plan, target, SetWorkload, {}, ClusterDefaults, workload.context.nodes)
     view = SimpleNamespace(on_op=lambda op: None, say=print)
     driver = LoadDriver(setup, Running(target, cluster, access), workload, events, view, folder, asyncio.Event())
     if failover_s is None:

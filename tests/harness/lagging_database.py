@@ -79,7 +79,7 @@ def run_set_workload(folder, target, store, final_wait=30.0, time_limit=0.1, **p
         def access(name):
             return Access(next(node for node in NODES if node.name == name), cluster, options, 1.0)
 
-        setup = Setup(plan, instance, SetWorkload, {}, type(cluster), workload.context.nodes)
+        setup = Setup(plan, instance, SetWorkload, {}, ClusterDefaults, workload.context.nodes)
         driven = LoadDriver(setup, Running(instance, cluster, access), workload, events, view, folder, asyncio.Event())
         driven.settle_s = 0.1
         await driven.run(lambda: await_recovery(instance, cluster, access, events))

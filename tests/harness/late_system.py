@@ -122,7 +122,7 @@ class Run:
         cluster = with_defaults(SimpleNamespace(nodes=list(self.nodes.values()), plane=Backend()), ClusterDefaults)
         self.cluster = cluster
         running = Running(self.target, cluster, lambda name: Access(self.nodes[name], cluster, self.target.opt, 1.0))
-        setup = Setup(self.plan, self.target, type(self.workload), {}, type(cluster), list(self.nodes))
+        setup = Setup(self.plan, self.target, type(self.workload), {}, ClusterDefaults, list(self.nodes))
         view = SimpleNamespace(on_op=lambda op: None, say=self.said.append)
         self.driver = LoadDriver(setup, running, self.workload, self.events, view, self.folder, self.stop)
         self.task = asyncio.create_task(beside(self)) if beside else None

@@ -104,7 +104,7 @@ def run_drill(folder, api_fails, database_fails=during_failover, **settings):
     api, database = Api({**options, "fails": api_fails, "data": {}}), Database({**options, "fails": database_fails, "data": {}})
     cluster = make_cluster()
     running = Running(database, cluster, lambda name: database.access(next(node for node in NODES if node.name == name), cluster))
-    setup = Setup(plan, database, WriteOnceWorkload, {}, type(cluster), [], application=api)
+    setup = Setup(plan, database, WriteOnceWorkload, {}, ClusterDefaults, [], application=api)
 
     async def drive():
         events = EventLog(folder / "events.jsonl")

@@ -9,6 +9,7 @@ import pytest
 from splitbrain.harness.clusters.attached.run_data import tidy_cluster
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError
 from splitbrain.harness.core.hazards import Hazards
+from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.system_files import FileTarget
@@ -200,7 +201,7 @@ async def test_probe_writes_only_under_the_prefix_that_is_removed(tmp_path):
 def test_gate_does_not_cut_off_the_application_if_no_node_may_be_isolated():
     plan = Plan("program", compose="shop", admission=Admission(hazards=Hazards({Consequence.ISOLATES_NODE: "it loses data"})))
     plan.target_options["database"] = "redis"  # without this, `set_up` gives a run no application
-    setup = Setup(plan, Database({}), WriteOnceWorkload, {}, object, [], application=Api({}))
+    setup = Setup(plan, Database({}), WriteOnceWorkload, {}, ClusterDefaults, [], application=Api({}))
     assert Consequence.CUTS_CLIENTS in setup.hazards.by_consequence
 
 
