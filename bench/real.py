@@ -94,13 +94,12 @@ class RealSeries(AdmittedSeries):
 
 
 def read_run_figures(folder: Path) -> Row:
-    """Return the episodes that a run played, the number of violations with each signature, and the time until the first."""
+    """Return the number of a run's violations with each signature, and the time until the first."""
     results = json.loads((folder / "results.json").read_text())
     violations = [anomaly for anomaly in results["anomalies"] if anomaly["type"] in results["broken"]]
     signatures = Counter(anomaly.get("kind") or anomaly["type"] for anomaly in violations)
     signatures.update(name_crashes(results).keys())
     return {
-        "episodes": results["coverage"].get("episodes", {}).get("played", []),
         "signatures": dict(signatures),
         "first_s": find_first_violation_s(ChildResult(0, {**results, "path": str(folder)}, "")),
     }

@@ -122,6 +122,7 @@ class Series:
         if outcome == ERROR:
             return describe_error(finished)
         figures = {"outcome": outcome, "broken": results["broken"], "run": results["path"], **describe_cost(finished)}
+        figures["episodes"] = results["coverage"].get("episodes", {}).get("played", [])
         if outcome == FOUND:
             figures["first_s"] = find_first_violation_s(ChildResult(finished.code, results, ""))
         if outcome == UNKNOWN:

@@ -42,6 +42,7 @@ FEATURES = (
     "long-run",
     "disposable",
     "places",
+    "search",
 )
 MIN_REPLACEABLE_MEMBERS = 3
 EPISODE_HINT = 'write one [[episode]] for each, with schedule = "isolate-primary"'
@@ -85,6 +86,8 @@ def list_features(cluster: ScheduleCluster, limit_s: float = 0.0) -> set[str]:
         features.add("disposable")
     if cluster.seeks_places and not cluster.untraced:
         features.add("places")
+    if cluster.is_searched:
+        features.add("search")
     if limit_s >= defaults.ROUND_LIMIT:
         features.add("long-run")
     return features

@@ -67,6 +67,7 @@ class ScheduleCluster(NamedTuple):
     is_borrowed  it existed before the run, and must outlast it
     untraced    why its system calls are not traced for optional crash points; "" if they may be
     seeks_places  the default is to crash its nodes at rare calls, unless it is `untraced`
+    is_searched  a search asks for the episodes from which it composes its runs
     """
 
     nodes: Sequence[str] = ()
@@ -85,6 +86,7 @@ class ScheduleCluster(NamedTuple):
     is_borrowed: bool = False
     untraced: str = ""
     seeks_places: bool = False
+    is_searched: bool = False
 
 
 class EpisodeStage(NamedTuple):

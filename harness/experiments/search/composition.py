@@ -49,7 +49,8 @@ class Move(NamedTuple):
 class Moves(NamedTuple):
     """The moves available for a plan, with its number of nodes, its failover time and the length of its fault phase.
 
-    `episodes` names those that a run of the plan would play, and `place_episodes` those that crash its nodes at rare file operations.
+    `episodes` names those that a run of the plan would play, and those that only a search does.
+    `place_episodes` names those that crash its nodes at rare file operations.
     """
 
     moves: Sequence[Move]
@@ -78,7 +79,7 @@ def discover_moves(plan: Plan) -> Moves:
     """Find the plan's moves by sampling a long random schedule."""
     setup = set_up(msgspec.structs.replace(plan))
     nodes = setup.nodes or node_names(plan.nodes)  # the names of attached nodes are not known yet, and no move has a name
-    episodes = setup.schedule(nodes).episodes
+    episodes = setup.schedule(nodes, is_searched=True).episodes
     has_primary = can_name_primary(setup.target) and len(nodes) > 1
     lines_by_move: dict[str, list[dict[str, Any]]] = {}
     for line in _sample_faults(setup, nodes, bool(episodes)):
