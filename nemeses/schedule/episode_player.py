@@ -40,6 +40,7 @@ MIN_WRITE_SHARE, MAX_EXTRA_CALM_T = 0.2, 3.0  # a run with a smaller share of th
 AMPLE_WRITES = 300  # a calm with this many needs no more, whatever the share
 SLOW_FAILOVER_FACTOR = 3.0  # the first episode is repeated with this multiple of an assumed T, if it caused no failover
 ESTIMATE_MARGIN, ESTIMATE_STEP_S = 1.25, 10  # for the time limit that would cover all episodes
+MAX_PLAYS_IN_VAIN = 3  # in a row, without a new place; some places never come again, such as those of a first snapshot
 TYPICAL_EPISODE_T = 7.0  # with its calm; the estimate for a run in which none was completed
 
 
@@ -139,12 +140,13 @@ class EpisodePlayer:
                 await self._try_remaining_places(position, self._triggers)
 
     async def _try_remaining_places(self, position: int, triggers: PointTriggers) -> None:
-        """Repeat an episode that waits for rare calls, for as long as it reaches untried places."""
-        tried = triggers.tries.on_held_node
+        """Repeat an episode that waits for rare calls, until it has tried all places or the others seem out of its reach."""
+        tried, plays_in_vain = triggers.tries.on_held_node, 0
         while not self.is_last_episode and set(await triggers.list_places()).difference(tried):
             count_before = len(tried)
             await self._play_episode(position, self.failover_s)
-            if len(tried) == count_before:
+            plays_in_vain = plays_in_vain + 1 if len(tried) == count_before else 0
+            if plays_in_vain == MAX_PLAYS_IN_VAIN:
                 return
 
     async def _await_opening_writes(self) -> None:

@@ -79,6 +79,15 @@ def test_each_named_fault_begins_once_while_nodes_run():
         assert {"partition", "pause"} <= tested, seed
 
 
+@pytest.mark.parametrize("episode", ["lossy-failover", "partial-partitions", "gray-failures"])
+def test_an_episode_that_only_a_search_chooses_can_still_be_named(episode):
+    plan = Plan(target="etcd", nemesis=["default"])
+    default, named = set_up(plan), set_up(Plan(target="etcd", schedule=episode))
+    assert episode not in default.schedule(default.nodes).episodes
+    assert episode in discover_moves(plan).episodes
+    assert named.schedule(named.nodes).lines
+
+
 def test_a_search_has_the_hooks_and_streams(tmp_path):
     moves = discover_moves(Plan(target="etcd", nemesis=["default"]))
     streams = driver(tmp_path, compose_streams(moves.faults, 1.0, Random(1)).format_toml())

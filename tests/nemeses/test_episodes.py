@@ -245,3 +245,11 @@ async def test_a_random_selector_avoids_stopped_nodes_if_enough_others_run():
         view = View(NODES, {}, None, Random(seed), 1.0, stopped=lambda: {"n1", "n3"})
         assert await resolve_selector("one", view) == ["n2"]
         assert len(await resolve_selector("majority", view)) == 2
+
+
+@pytest.mark.parametrize(("failover_s", "cuts"), [(1.0, 3), (10.0, 1)])
+def test_held_syncs_are_repeated_only_where_that_takes_little_time(tmp_path, failover_s, cuts):
+    schedule = '[[episode]]\nschedule = "unfinished-syncs"\n'
+    faults, _, summary = play(tmp_path, driver(tmp_path, schedule, failover_s=failover_s, round_limit_s=300.0), ModelSystem(0.7))
+    assert [fault for _, fault, _ in faults].count("power") == cuts
+    assert summary["played"] == ["unfinished-syncs"]
