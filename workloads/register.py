@@ -45,6 +45,7 @@ MAX_CRASHES = 14  # each crashed op stays pending for ever and may double the co
 LONG_KEY_PERIOD, LONG_KEY_FACTOR = 8, 8  # some keys live for seconds, so that they see a fault begin or end
 MAX_FINAL_KEYS = 100  # contended ones
 FINAL_TRIES = 3
+CAS_MISMATCH = "the old value differed"
 SCATTERED_SHARE = 0.05  # of the operations between two bursts, those that also go to contended keys
 NO_SCRIPT_PROGRESS: Mapping[int, tuple[int, int]] = {}
 SESSION_GUARANTEES = ("monotonic-reads", "monotonic-writes", "read-your-writes", "writes-follow-reads")
@@ -193,7 +194,7 @@ class RegisterWorkload(Workload):
         if op.f == "read":
             return Completion(OK, {"key": op.value["key"], "value": answer})
         if op.f == "cas" and not answer:
-            return Completion(FAIL, op.value, "the old value differed")
+            return Completion(FAIL, op.value, CAS_MISMATCH)
         return Completion(OK, op.value)
 
     def judges(self) -> list[CheckerSpec]:
@@ -291,9 +292,10 @@ class _KeyLoad(Generator):
     crashed         the number of ops with unknown outcome
     recent          the last few acknowledged values, from which a cas takes its expected value
     played          each thread's progress in its script
+    in_doubt        an operation has had an error since the last successful read, so a crash may have lost the last write
     """
 
-    __slots__ = ("crashed", "left", "played", "reads", "recent", "rules", "written")
+    __slots__ = ("crashed", "in_doubt", "left", "played", "reads", "recent", "rules", "written")
 
     def __init__(
         self,
@@ -304,9 +306,11 @@ class _KeyLoad(Generator):
         crashed: int = 0,
         recent: tuple[int, ...] = (),
         played: Mapping[int, tuple[int, int]] = NO_SCRIPT_PROGRESS,
+        in_doubt: bool = False,
     ) -> None:
         self.rules, self.left, self.written, self.reads, self.crashed, self.recent = rules, left, written, reads, crashed, recent
         self.played = played  # thread -> (number of its ops, number of its moves)
+        self.in_doubt = in_doubt
 
     def op(self, ctx: Context) -> tuple[Any, Any]:
         if not self.left or self.crashed >= MAX_CRASHES:
@@ -320,17 +324,19 @@ class _KeyLoad(Generator):
             reading, node, played = self._follow_script(thread)
         elif rules.readers:
             reading = thread % rules.group < rules.readers
+        elif self.in_doubt:  # no reader would see a loss before the next write hides it
+            reading = True
         else:
             reading = (self.written + self.reads) // rules.group % 2 == 1  # all write, then all read
         if not reading:
             f, value = self._choose_change()
             op = Op(-1, ctx.time, process, INVOKE, f, value, None, node)
-            return op, _KeyLoad(rules, self.left - 1, self.written + 1, self.reads, self.crashed, self.recent, played)
+            return op, _KeyLoad(rules, self.left - 1, self.written + 1, self.reads, self.crashed, self.recent, played, self.in_doubt)
         if not rules.cast and rules.readers < len(rules.nodes):
             # readers of a whole group are on different nodes; if there are fewer readers than nodes, they rotate
             node = rules.nodes[self.reads % len(rules.nodes)]
         op = Op(-1, ctx.time, process, INVOKE, "read", None, None, node)
-        return op, _KeyLoad(rules, self.left - 1, self.written, self.reads + 1, self.crashed, self.recent, played)
+        return op, _KeyLoad(rules, self.left - 1, self.written, self.reads + 1, self.crashed, self.recent, played, self.in_doubt)
 
     def _follow_script(self, thread: int) -> tuple[bool, str, Mapping[int, tuple[int, int]]]:
         """Take the next letter of a thread's script. Return whether it reads, on which node, and the new positions of all threads."""
@@ -353,11 +359,16 @@ class _KeyLoad(Generator):
         return "write", value
 
     def update(self, ctx: Context, event: Op) -> Generator:
+        crashed, recent, in_doubt = self.crashed, self.recent, self.in_doubt
         if event.type == INFO:
-            return _KeyLoad(self.rules, self.left, self.written, self.reads, self.crashed + 1, self.recent, self.played)
-        if self.rules.cas and event.type == OK and event.f != "read":
+            crashed, in_doubt = crashed + 1, True
+        elif event.type == FAIL and event.error != CAS_MISMATCH:
+            in_doubt = True
+        elif event.type == OK and event.f == "read" and in_doubt:
+            in_doubt = False
+        elif event.type == OK and event.f != "read" and self.rules.cas:
             written = event.value[1] if event.f == "cas" else event.value
-            return _KeyLoad(
-                self.rules, self.left, self.written, self.reads, self.crashed, (*self.recent, written)[-RECENT_VALUES:], self.played
-            )
-        return self
+            recent = (*recent, written)[-RECENT_VALUES:]
+        else:
+            return self
+        return _KeyLoad(self.rules, self.left, self.written, self.reads, crashed, recent, self.played, in_doubt)

@@ -4,6 +4,7 @@ from collections import defaultdict
 from itertools import pairwise
 
 import pytest
+from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.generators import limit
@@ -65,6 +66,17 @@ def test_key_is_retired_after_the_crash_limit():
     # every op crashes, reads too (a simulation knows nothing of read_only): six are in flight when the last crash is seen
     keys = group_by_key(list_invocations(simulate(limit(200, make_workload().load()), perfect_info, 6)))
     assert all(MAX_CRASHES <= len(ops) <= MAX_CRASHES + 6 for ops in list(keys.values())[:-1])
+
+
+@pytest.mark.parametrize("outcome", [FAIL, INFO])
+@pytest.mark.parametrize("crash_ns", range(20, 60, 10))
+def test_a_group_without_readers_reads_a_key_after_an_outage_before_it_overwrites_it(outcome, crash_ns):
+    def complete(op):
+        return replace(perfect(op), type=outcome if crash_ns <= op.time < crash_ns + 30 else OK)
+
+    history = simulate(limit(25, make_workload(2, nodes=("n1",)).load()), complete, 2)
+    later = [op.f for op in list_invocations(history) if op.time >= crash_ns + 30]
+    assert later[0] == "read" and "write" in later
 
 
 def test_two_groups_work_on_two_keys_at_once():
