@@ -55,6 +55,11 @@ def test_only_numbers_and_random_parts_are_ignored():
     assert len(set(map(make_glob, ["db", "wal", "data1", "state1", "currentEpoch", "acceptedEpoch"]))) == 6
 
 
+def test_a_folder_with_a_random_id_is_the_same_place_in_the_next_run():
+    assert len({make_glob(f"S-R3F-{name}/tav.idx") for name in ("TqWNmHFo", "t1rXFAjL", "Do8zt89A", "oq3UrFaZ")}) == 1
+    assert len(set(map(make_glob, ["WiredTiger.wt", "WiredTigerHS.wt", "sizeStorer.wt", "MANIFEST.wt", "TqWNmHFo.wt"]))) == 5
+
+
 def test_a_file_for_each_key_does_not_make_endless_places():
     places = Places(0, {})
     for length in range(1, 100):

@@ -25,6 +25,8 @@ MOMENTS = {
 SYSTEM_FOLDERS = ("dev/", "proc/", "run/", "sys/", "tmp/", "var/log/", "var/run/")
 # PostgreSQL and MySQL refuse on purpose to start beside an empty one, since another server might be starting. No data depends on them.
 LOCK_FILE_ENDINGS = (".pid", ".lock")
+_LONG_NAME = re.compile(r"[A-Za-z\d]{6,}")
+_CAMEL_CASE = re.compile(r"[A-Z]?[a-z]{2,}(?:[A-Z][a-z]{2,})*[A-Z]*\d*")
 _VARYING_PARTS = (
     re.compile(r"(?<=tmp)\w{6,}"),  # of mkstemp
     re.compile(r"(?<![a-z])(?:[0-9a-f]*\d[0-9a-f]*|[a-f]|[a-f]{4,})(?![a-z])", re.IGNORECASE),  # a hexadecimal number
@@ -81,9 +83,16 @@ class Places:
         return glob
 
 
+def _is_random_id(name: str) -> bool:
+    """A replay would wait in vain for such a name. Few ids look like words, and a word that is taken for one only widens its place."""
+    has_both_cases = name not in (name.lower(), name.upper())
+    return has_both_cases and not _CAMEL_CASE.fullmatch(name)
+
+
 @functools.lru_cache(maxsize=1024)
 def make_glob(path: str) -> str:
-    """Return a glob that matches this path, and those that differ from it only in numbers."""
+    """Return a glob that matches this path, and those that differ from it only in numbers and random ids."""
+    path = _LONG_NAME.sub(lambda name: "*" if _is_random_id(name[0]) else name[0], path)
     for part in _VARYING_PARTS:
         path = part.sub("*", path)
     if path.startswith("/"):  # one end of a rename may be outside the data folder
