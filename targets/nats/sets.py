@@ -13,14 +13,15 @@ import contextlib
 import time
 from typing import Any, NamedTuple
 
+from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.capabilities import Ext
 from splitbrain.targets.nats.bulk import BulkReader
 from splitbrain.targets.nats.run_streams import RunStreams
 from splitbrain.targets.nats.streams import to_subject_token
-from splitbrain.targets.nats.topology import read_server_info
+from splitbrain.targets.nats.topology import list_replica_servers, read_server_info
 
 MARKER_TOKEN = "last"  # the last subject token of a marker, which only says how far to read
-MAX_PLACEMENT_ATTEMPTS = 8  # to get a consumer on the client's own server
+MAX_PLACEMENT_ATTEMPTS = 40  # to get a consumer on the client's own server; with five replicas, all fail once in 7,500 reads
 RESUME_WITHIN_S = 1.0
 
 
@@ -68,16 +69,17 @@ class Sets(RunStreams):
         return collected
 
     async def _open_local_reader(self, name: str, start: int) -> BulkReader:
-        """Open a reader on the client's own server. JetStream places consumers at random, so retry a few times, then accept any."""
-        own_server, tries = (await read_server_info(self.access))["server_name"], MAX_PLACEMENT_ATTEMPTS
-        while True:
-            reader = await BulkReader(self.connection).open(
-                await self.ensure_stream("messages"), self.subject("messages", to_subject_token(name), "*"), start
-            )
-            tries -= 1
-            if reader.server in ("", own_server) or not tries:
+        """Open a reader on the client's own server, or on any if that has no replica. JetStream places consumers at random."""
+        own_server = (await read_server_info(self.access))["server_name"]
+        stream, subject = await self.ensure_stream("messages"), self.subject("messages", to_subject_token(name), "*")
+        holders = list_replica_servers(await self.connection.api(f"STREAM.INFO.{stream}"))
+        lacks_replica = bool(holders) and own_server not in holders
+        for _ in range(MAX_PLACEMENT_ATTEMPTS):
+            reader = await BulkReader(self.connection).open(stream, subject, start)
+            if reader.server in ("", own_server) or lacks_replica:
                 return reader
             await reader.aclose()
+        raise Definite(f"JetStream placed no consumer on {own_server}, so its replica was not read")
 
     async def next_id(self, ext: Ext = None) -> int:
         """Append a message, and return its sequence number."""

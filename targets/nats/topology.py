@@ -57,6 +57,13 @@ async def step_down(access: Access) -> None:
             await connection.api(f"STREAM.LEADER.STEPDOWN.{stream['config']['name']}")
 
 
+def list_replica_servers(stream: Mapping[str, Any]) -> list[str]:
+    """Return the servers that a stream's description names as its leader and followers; [] if it names no leader."""
+    cluster = stream.get("cluster", {})
+    followers = [replica["name"] for replica in cluster.get("replicas", ())]
+    return [cluster["leader"], *followers] if cluster.get("leader") else []
+
+
 def leads_stream(server: str, stream: Mapping[str, Any]) -> bool:
     """Return whether a stream's description names this server as its leader."""
     cluster = stream.get("cluster")

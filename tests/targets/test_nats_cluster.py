@@ -39,7 +39,6 @@ async def test_each_client_reads_set_from_its_own_server(tmp_path, monkeypatch):
             return await original_next(reader, but)
 
         monkeypatch.setattr(BulkReader, "next", recording_next)
-        monkeypatch.setattr("splitbrain.targets.nats.sets.MAX_PLACEMENT_ATTEMPTS", 100)
         assert [await client.elements("t-s") for client in clients] == [[0, 1, 2]] * 3
         assert list(dict.fromkeys(read)) == ["n1", "n2", "n3"]
         assert len(await lab.target.primaries(lab.site)) == 1
