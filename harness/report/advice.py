@@ -169,6 +169,8 @@ def advise_on_unknown(results: Results) -> str:
     if "coverage" in undecided:
         if advice := _advise_on_untested_faults(results):
             return advice
+        if {reason.code for reason in results.reasons} == {"no-final-read"}:
+            return "see in logs/ why the final reads failed; if a node was only slow to catch up, run again with a longer --final-wait"
         # A longer run does not help if too few operations succeed.
         if "stats" not in undecided:
             return "run again so that what is missing above can happen, for example with a longer --time-limit"

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.intervals import DISPLAY_NAMES
 from splitbrain.harness.core.aliases import format_name_list
-from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.util.formatting import format_count, merge_repeats
 from splitbrain.harness.core.verdict import SERVING, Anomaly, AtEnd, Downtime, Episode, Example, Happened, Known, Loss, Primaries
 from splitbrain.harness.store.results import Results
 
@@ -166,7 +166,7 @@ def _describe_episode(episode: Episode) -> str:
         if places := dict.fromkeys(episode.places[fault] for fault in faults[2:-2] if fault in episode.places):
             omitted += f" ({', '.join(places)})"
         faults[2:-2] = [omitted]
-    return f"the episode {episode.name} ({when}): {', then '.join(faults)}"
+    return f"the episode {episode.name} ({when}): {', then '.join(merge_repeats(faults))}"
 
 
 def needs_no_fault(example: Example) -> bool:

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.durations import format_latency
 from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, FaultCost, Outage
-from splitbrain.harness.core.util.formatting import escape_line, format_count
+from splitbrain.harness.core.util.formatting import escape_line, format_count, merge_repeats
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.store.results import Results
 
@@ -114,7 +114,7 @@ def format_cost_table(results: Results, most: int | None = None, width: int = MA
 
 def describe_steps(row: FaultCost, results: Results) -> str:
     """Say what the faults of a row did, with the user's node names; "" if its name says so already."""
-    steps = row.steps[:MAX_STEPS]
+    steps = merge_repeats(row.steps[:MAX_STEPS])
     if len(row.steps) > MAX_STEPS:
         steps.append(format_count(len(row.steps) - MAX_STEPS, "more fault"))
     return escape_line(label_nodes("; ".join(filter(None, [", then ".join(steps), row.says])), results.names))

@@ -6,6 +6,8 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
+from itertools import groupby
 
 from splitbrain.harness.core.masking import mask_distinctive
 
@@ -41,6 +43,12 @@ def format_count(number: int, thing: str, things: str = "") -> str:
 def format_times(number: int) -> str:
     """Format a number of times: `once`, `twice`, `3 times`."""
     return {1: "once", 2: "twice"}.get(number, f"{number:,} times")
+
+
+def merge_repeats(steps: Iterable[str]) -> list[str]:
+    """Merge equal neighbours, as in `n1 killed (3 times)`."""
+    counted = ((step, len(list(repeats))) for step, repeats in groupby(steps))
+    return [step if count == 1 else f"{step} ({format_times(count)})" for step, count in counted]
 
 
 def format_percent(part: int, whole: int) -> str:

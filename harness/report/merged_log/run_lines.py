@@ -12,6 +12,7 @@ from splitbrain.harness.check.episodes import list_plays
 from splitbrain.harness.check.intervals import FaultInterval, describe_value, get_heal_evidence, name_fault
 from splitbrain.harness.check.primary_terms import find_primary_terms
 from splitbrain.harness.core.op import OK, Op
+from splitbrain.harness.core.util.formatting import merge_repeats
 from splitbrain.harness.core.util.node_labels import label_nodes, split_quoted_output
 from splitbrain.harness.report.merged_log.entries import Entry, make_own_entry
 from splitbrain.harness.report.merged_log.findings import tag_faults
@@ -53,7 +54,7 @@ def _describe_event(event: Mapping[str, Any]) -> Iterator[Line]:
 
 def _describe_episodes(scene: Scene, node_count: int) -> Iterator[Line]:
     for play in list_plays(scene.faults, scene.events):
-        steps = ", then ".join(name_fault(fault, node_count) for fault in play.faults)
+        steps = ", then ".join(merge_repeats(name_fault(fault, node_count) for fault in play.faults))
         yield play.start, "episode", f"{play.name}: {steps}"
 
 

@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from splitbrain.harness.core.verdict import Anomaly
-from splitbrain.harness.report.advice import advise_on_valid_run
+from splitbrain.harness.core.verdict import Anomaly, Reason
+from splitbrain.harness.report.advice import advise_on_unknown, advise_on_valid_run
 from splitbrain.harness.report.key_names import strip_run_prefix
 from splitbrain.harness.report.summary import build_summary_parts, choose_headline_anomaly, describe_headline, format_summary
 from splitbrain.harness.store.results import Results
@@ -160,3 +160,9 @@ def test_a_failed_search_is_not_counted_as_one_violation():
 def test_a_partition_is_suggested_only_for_several_nodes(nodes, fault):
     results = Results(1, "x", True, coverage={"faults": {}}, tested={"nodes": nodes})
     assert advise_on_valid_run(results).endswith(f"--nemesis {fault}")
+
+
+def test_more_faults_are_not_advised_for_a_node_that_answered_no_final_read():
+    reasons = [Reason("no-final-read", "no final read succeeded on n3")]
+    advice = advise_on_unknown(Results(1, "x", "unknown", reasons=reasons, checkers={"coverage": {"valid": "unknown"}}))
+    assert "--final-wait" in advice and "--time-limit" not in advice
