@@ -136,7 +136,8 @@ class RegisterWorkload(Workload):
         ops = max_ops - Dice(seed).below(max(1, max_ops // 2))  # different lengths, so that groups do not change keys at the same time
         scripts = self._assign_scripts(number, ops)
         readers = self._count_readers()
-        return _KeyLoad(_KeySettings(seed, self.cas, self.group, readers, tuple(self.context.nodes), scripts, self.create), ops)
+        rules = _KeySettings(seed, self.cas, self.group, readers, tuple(self.context.nodes), scripts, self.create, self.lasting)
+        return _KeyLoad(rules, ops)
 
     def _assign_scripts(self, number: int, ops: int) -> tuple[str, ...]:
         """Return each thread's script for a key, in the letters of `parts`. Scripts rotate over keys, so each runs on every node."""
@@ -272,7 +273,8 @@ class _KeySettings(NamedTuple):
     """The settings of one key.
 
     The first `readers` threads of a `group` read, and the others write; if `readers` is 0, all do both. `cast`, if given, overrides that
-    with a script for each thread.
+    with a script for each thread. `may_defer_writes` is set if other keys are written meanwhile: an outage of writes is measured only
+    while some are tried.
     """
 
     seed: int
@@ -282,6 +284,7 @@ class _KeySettings(NamedTuple):
     nodes: tuple[str, ...]
     cast: tuple[str, ...] = ()
     create: bool = False
+    may_defer_writes: bool = False
 
 
 class _KeyLoad(Generator):
@@ -324,7 +327,7 @@ class _KeyLoad(Generator):
             reading, node, played = self._follow_script(thread)
         elif rules.readers:
             reading = thread % rules.group < rules.readers
-        elif self.in_doubt:  # no reader would see a loss before the next write hides it
+        elif self.in_doubt and rules.may_defer_writes:  # no reader would see a loss before the next write hides it
             reading = True
         else:
             reading = (self.written + self.reads) // rules.group % 2 == 1  # all write, then all read

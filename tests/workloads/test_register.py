@@ -74,9 +74,14 @@ def test_a_group_without_readers_reads_a_key_after_an_outage_before_it_overwrite
     def complete(op):
         return replace(perfect(op), type=outcome if crash_ns <= op.time < crash_ns + 30 else OK)
 
-    history = simulate(limit(25, make_workload(2, nodes=("n1",)).load()), complete, 2)
+    history = simulate(limit(25, make_workload(2, nodes=("n1",), lasting=True)._make_contended_load()), complete, 2)
     later = [op.f for op in list_invocations(history) if op.time >= crash_ns + 30]
     assert later[0] == "read" and "write" in later
+
+
+def test_without_lasting_keys_writes_go_on_during_an_outage_so_that_it_is_measured():
+    history = simulate(limit(200, make_workload(2, nodes=("n1",)).load()), lambda op: replace(perfect(op), type=FAIL), 2)
+    assert "rrrr" not in "".join(op.f[0] for op in list_invocations(history))
 
 
 def test_two_groups_work_on_two_keys_at_once():
