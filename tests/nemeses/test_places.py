@@ -154,3 +154,21 @@ def test_a_search_has_runs_for_places_and_remembers_those_with_a_verdict(tmp_pat
     assert dict(Corpus(corpus.path).count_place_tries()) == {"tried": 2, "seen": 0}
     chooser = ScheduleChooser(plan_default(round_limit=0.0), corpus, False, print)
     assert chooser.choose(TURNS.index(AT_PLACES) + 1).made.episodes == ["rare-places"]
+
+
+def test_a_search_stops_looking_for_places_if_a_run_for_them_saw_none(tmp_path):
+    corpus = Corpus(tmp_path / "runs.jsonl")
+    corpus.add(SearchRun(1, 0, AT_PLACES, [], 0, [], 0, 0.0, True))
+    chooser = ScheduleChooser(plan_default(round_limit=0.0), corpus, False, print)
+    assert "rare-places" not in chooser.choose(TURNS.index(AT_PLACES) + 1).made.episodes
+
+
+def test_shrinking_ignores_a_place_at_which_the_kill_failed():
+    value = {"episode": "rare-places", "point": {"place": "after unlink ./log", "position": 1, "held_s": 0}}
+    episode = read_source("default").episodes["rare-places"]
+    assert pin_places(episode, [SimpleNamespace(in_place=False, invoked=1, value=value)]) == episode
+
+
+def test_several_starts_pass_a_tried_place_before_it_is_tried_again():
+    point = RarePoint({"key": "p", "nodes": NODES, "while_starting": True, "ranks": {"recovery": 1}})
+    assert [point.takes("n1", Visit("recovery", "after", True, 9)) for _ in range(4)] == [False, False, False, True]

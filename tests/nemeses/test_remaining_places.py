@@ -38,3 +38,21 @@ def test_the_episode_is_repeated(tmp_path, hits, round_limit_s, plays):
     made.triggers = ScriptedTriggers(hits)
     _, events, _ = play(tmp_path, made, ModelSystem(0.7))
     assert len(events) == plays
+
+
+def test_a_violation_ends_the_repeats(tmp_path):
+    made = driver(tmp_path, '[[episode]]\nschedule = "rare-places-alone"\n', round_limit_s=300.0)
+    make_player, players = made.make_player, []
+
+    def keep_player(stage):
+        players.append(make_player(stage))
+        return players[0]
+
+    def find_violation_at_second_place():
+        yield "a"
+        players[0].end_after_episode()
+        yield "b"
+
+    made.make_player, made.triggers = keep_player, ScriptedTriggers(find_violation_at_second_place())
+    _, events, _ = play(tmp_path, made, ModelSystem(0.7))
+    assert len(events) == 2

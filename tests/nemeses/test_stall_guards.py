@@ -1,6 +1,7 @@
 """Tests where no thread may be held, and that held ones are released whatever becomes of the crash."""
 
 import asyncio
+import time
 from random import Random
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
@@ -39,6 +40,12 @@ async def test_threads_are_released_if_the_crash_fails(error):
         async with stall_nodes(agent, "1", ["n1"], "thread", 0):
             raise error
     assert not agent.stalls
+
+
+async def test_the_other_threads_run_on_for_the_given_time_before_the_crash():
+    began = time.monotonic()
+    async with stall_nodes(HoldingAgent(), "1", ["n1"], "syncs", 0.3):
+        assert time.monotonic() - began >= 0.3
 
 
 def test_no_thread_is_held_by_ssh():

@@ -7,11 +7,11 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.generators import limit
+from splitbrain.harness.core.generators import delay, limit
 from splitbrain.harness.core.generators.simulate import imperfect, perfect, perfect_info, simulate
 from splitbrain.harness.core.op import FAIL, INFO, OK, Op
 from splitbrain.harness.core.protocols.workload import WorkloadContext
-from splitbrain.workloads.register import MAX_CRASHES, RegisterWorkload, choose_group_size
+from splitbrain.workloads.register import CAS_MISMATCH, MAX_CRASHES, RegisterWorkload, choose_group_size
 
 NODES = ("n1", "n2", "n3")
 
@@ -77,6 +77,17 @@ def test_a_group_without_readers_reads_a_key_after_an_outage_before_it_overwrite
     history = simulate(limit(25, make_workload(2, nodes=("n1",), lasting=True)._make_contended_load()), complete, 2)
     later = [op.f for op in list_invocations(history) if op.time >= crash_ns + 30]
     assert later[0] == "read" and "write" in later
+
+
+def test_a_cas_that_finds_another_value_does_not_turn_the_next_change_into_a_read():
+    def list_reads(complete):
+        load = make_workload(2, cas=True, nodes=("n1",), lasting=True)._make_contended_load()
+        return [op.f == "read" for op in list_invocations(simulate(limit(100, delay(1, load)), complete, 2))]
+
+    def mismatch(op):
+        return replace(perfect(op), type=FAIL, error=CAS_MISMATCH) if op.f == "cas" else perfect(op)
+
+    assert list_reads(mismatch) == list_reads(perfect)
 
 
 def test_without_lasting_keys_writes_go_on_during_an_outage_so_that_it_is_measured():
