@@ -27,7 +27,7 @@ from typing import Any, ClassVar, NamedTuple
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, concurrent_keys, on_threads
 from splitbrain.harness.core.generators.bursts import is_in_burst
-from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
+from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, TIMED_OUT, Op
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import CasRegister, Register
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
@@ -295,7 +295,7 @@ class _KeyLoad(Generator):
     crashed         the number of ops with unknown outcome
     recent          the last few acknowledged values, from which a cas takes its expected value
     played          each thread's progress in its script
-    in_doubt        an operation has had an error since the last successful read, so a crash may have lost the last write
+    in_doubt        the key has not been read since a refusal or a lost connection, so a crash may have lost its last write
     """
 
     __slots__ = ("crashed", "in_doubt", "left", "played", "reads", "recent", "rules", "written")
@@ -363,10 +363,9 @@ class _KeyLoad(Generator):
 
     def update(self, ctx: Context, event: Op) -> Generator:
         crashed, recent, in_doubt = self.crashed, self.recent, self.in_doubt
-        if event.type == INFO:
-            crashed, in_doubt = crashed + 1, True
-        elif event.type == FAIL and event.error != CAS_MISMATCH:
-            in_doubt = True
+        if event.type in (INFO, FAIL) and event.error != CAS_MISMATCH:
+            crashed += event.type == INFO
+            in_doubt = event.error != TIMED_OUT  # reads that hang would take the turns of the writes that measure the outage
         elif event.type == OK and event.f == "read" and in_doubt:
             in_doubt = False
         elif event.type == OK and event.f != "read" and self.rules.cas:

@@ -18,6 +18,7 @@ FAIL: Final = "fail"
 INFO: Final = "info"
 COMPLETIONS: Final = frozenset({OK, FAIL, INFO})
 NEMESIS: Final = "nemesis"
+TIMED_OUT: Final = "timeout"  # the error of an operation that got no answer within --op-timeout
 SKIPPED_PROCESS: Final = "nemesis:skipped"  # the process of a file's ops that the check leaves out
 FACT: Final = "fact"  # the process of notifications to generators (a new primary, ...), which are not recorded
 MISSING_ID = "missing_id"  # a key of `ext`: the answer to a write that reported success, but named no item

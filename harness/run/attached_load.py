@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import TypeVar
 
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.op import INVOKE, OK, TIMED_OUT, Op
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.role_poll import NO_TIMELY_ANSWER
 from splitbrain.harness.core.util.deadlines import SLOWDOWN_VARIABLE, scale_limit
@@ -21,7 +21,6 @@ from splitbrain.harness.core.util.user_code import call_hook
 T = TypeVar("T")
 HOPELESS_AFTER_S, MIN_FAILURES = 5.0, 5
 MIN_TRIAL_S, BEFORE_FAULT_S = 2.0, 0.2  # a shorter healthy phase may be over before the clients have found the primary
-TIMED_OUT = "timeout"
 RECOVERY_PATIENCE_S, PROBE_LIMIT_S = 1.0, 2.0
 CLIENT_ERROR = re.compile(
     r"(no-client: )?(Definite: |Indefinite: |(?=\w+: ))"

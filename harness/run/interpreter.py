@@ -35,7 +35,7 @@ import msgspec
 
 from splitbrain.harness.core.generators.basic import EXHAUSTED, LOG, SLEEP, lift
 from splitbrain.harness.core.generators.core import PENDING, Context, Generator, Thread
-from splitbrain.harness.core.op import COMPLETIONS, FACT, FAIL, INFO, INVOKE, Op
+from splitbrain.harness.core.op import COMPLETIONS, FACT, FAIL, INFO, INVOKE, TIMED_OUT, Op
 from splitbrain.harness.run.worker import HasLongOperations, Worker
 from splitbrain.harness.store.journal import Journal, NotJson
 
@@ -368,7 +368,7 @@ class Interpreter:
                 flight = queue.popleft()
                 if self.in_flight.get(flight.thread) is flight:
                     self.totals.abandoned += 1
-                    generator = self._complete(flight, self._abandon(flight, "timeout"), generator)
+                    generator = self._complete(flight, self._abandon(flight, TIMED_OUT), generator)
         return generator
 
     def _abandon(self, flight: _InFlight, why: str) -> Op:

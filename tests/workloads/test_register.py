@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.generators import delay, limit
 from splitbrain.harness.core.generators.simulate import imperfect, perfect, perfect_info, simulate
-from splitbrain.harness.core.op import FAIL, INFO, OK, Op
+from splitbrain.harness.core.op import FAIL, INFO, OK, TIMED_OUT, Op
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.workloads.register import CAS_MISMATCH, MAX_CRASHES, RegisterWorkload, choose_group_size
 
@@ -92,6 +92,12 @@ def test_a_cas_that_finds_another_value_does_not_turn_the_next_change_into_a_rea
 
 def test_without_lasting_keys_writes_go_on_during_an_outage_so_that_it_is_measured():
     history = simulate(limit(200, make_workload(2, nodes=("n1",)).load()), lambda op: replace(perfect(op), type=FAIL), 2)
+    assert "rrrr" not in "".join(op.f[0] for op in list_invocations(history))
+
+
+def test_writes_go_on_while_requests_hang():
+    load = make_workload(2, nodes=("n1",), lasting=True)._make_contended_load()
+    history = simulate(limit(200, load), lambda op: replace(perfect_info(op), error=TIMED_OUT), 2)
     assert "rrrr" not in "".join(op.f[0] for op in list_invocations(history))
 
 
