@@ -51,12 +51,13 @@ def test_a_place_is_a_condition_that_finds_its_call(path):
 
 def test_only_numbers_and_random_parts_are_ignored():
     assert len(set(map(make_glob, ["log.5", "log.10000002f", "log.a"]))) == 1
-    assert make_glob("tmpxkqwzr_p") == make_glob("tmp8hh2kslq")
+    assert make_glob("tmpxkqwzr_p") == make_glob("tmp8hh2kslq") == make_glob("tmpAb3xYz")
     assert len(set(map(make_glob, ["db", "wal", "data1", "state1", "currentEpoch", "acceptedEpoch"]))) == 6
 
 
 def test_a_folder_with_a_random_id_is_the_same_place_in_the_next_run():
     assert len({make_glob(f"S-R3F-{name}/tav.idx") for name in ("TqWNmHFo", "t1rXFAjL", "Do8zt89A", "oq3UrFaZ")}) == 1
+    assert make_glob("indices/hT4wQmLr-x_0bN7sKdPe1A/0") == make_glob("indices/Zk3pQ_vYRu2cJ8oWgX5-aQ/0")
     assert len(set(map(make_glob, ["WiredTiger.wt", "WiredTigerHS.wt", "sizeStorer.wt", "MANIFEST.wt", "TqWNmHFo.wt"]))) == 5
 
 

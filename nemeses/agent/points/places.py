@@ -25,10 +25,10 @@ MOMENTS = {
 SYSTEM_FOLDERS = ("dev/", "proc/", "run/", "sys/", "tmp/", "var/log/", "var/run/")
 # PostgreSQL and MySQL refuse on purpose to start beside an empty one, since another server might be starting. No data depends on them.
 LOCK_FILE_ENDINGS = (".pid", ".lock")
-_LONG_NAME = re.compile(r"[A-Za-z\d]{6,}")
+_MKSTEMP_PART = re.compile(r"(?<=tmp)\w{6,}")
+_LONG_NAME = re.compile(r"[\w-]{20,}|[A-Za-z\d]{6,}")  # the first may be a UUID in URL-safe Base64
 _CAMEL_CASE = re.compile(r"[A-Z]?[a-z]{2,}(?:[A-Z][a-z]{2,})*[A-Z]*\d*")
 _VARYING_PARTS = (
-    re.compile(r"(?<=tmp)\w{6,}"),  # of mkstemp
     re.compile(r"(?<![a-z])(?:[0-9a-f]*\d[0-9a-f]*|[a-f]|[a-f]{4,})(?![a-z])", re.IGNORECASE),  # a hexadecimal number
     re.compile(r"[^A-Za-z_./-]+"),  # other digits, and what a condition would have to quote
     re.compile(r"\*(?:[-_]?\*)+"),
@@ -92,6 +92,7 @@ def _is_random_id(name: str) -> bool:
 @functools.lru_cache(maxsize=1024)
 def make_glob(path: str) -> str:
     """Return a glob that matches this path, and those that differ from it only in numbers and random ids."""
+    path = _MKSTEMP_PART.sub("*", path)
     path = _LONG_NAME.sub(lambda name: "*" if _is_random_id(name[0]) else name[0], path)
     for part in _VARYING_PARTS:
         path = part.sub("*", path)
