@@ -91,7 +91,12 @@ def _inherit_trigger(line: Line, removed: Line) -> Line | None:
     inherited = {key: removed[key] for key in TRIGGER_KEYS if key in removed}
     if "when" in removed and "every" in inherited:  # then it is the fault's parameter
         del inherited["every"]
-    own = {key: value for key, value in line.items() if key not in TRIGGER_KEYS}
+    own = {key: value for key, value in line.items() if key not in (*TRIGGER_KEYS, "until")}
+    # A time in `until` limits the trigger, whereas a condition there ends the fault.
+    deadlines = [part for part in _as_list(removed.get("until", [])) if is_deadline(part)]
+    conditions = [part for part in _as_list(line.get("until", [])) if not is_deadline(part)]
+    if until := deadlines + conditions:
+        own["until"] = until if len(until) > 1 else until[0]
     if "every" in line:  # likewise; a line cannot have both this parameter and that trigger
         return None if "every" in inherited else inherited | own | {"every": line["every"]}
     return inherited | own

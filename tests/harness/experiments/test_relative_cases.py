@@ -76,6 +76,14 @@ def test_a_line_takes_the_place_of_the_one_that_it_waited_for():
     assert "until" not in remove_lines([LAG, OLD, CRASH], [2])[0]
 
 
+def test_a_deadline_goes_with_its_trigger():
+    once = {"name": "first", "at": "0s", "fault": "kill"}
+    recurring = {"name": "first", "every": "2s", "until": "8s", "fault": "kill"}
+    second = {"when": "first ends", "until": ["10s", "primary-changed"], "fault": "pause"}
+    assert remove_lines([once, second], [0]) == [{"at": "0s", "until": "primary-changed", "fault": "pause"}]
+    assert remove_lines([recurring, second], [0]) == [{"every": "2s", "until": ["8s", "primary-changed"], "fault": "pause"}]
+
+
 def test_a_point_goes_with_the_fault_that_arms_it_but_a_log_line_is_only_text():
     armed = {"name": "hit", "when": "after log 'elected' since lag begins within 2s", "fault": "kill"}
     quoting = {"when": "after log 'lag begins on lag'", "fault": "kill"}
