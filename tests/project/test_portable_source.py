@@ -49,6 +49,7 @@ ALLOWED = {
     "harness/clusters/docker/facts.py": {"/proc": OPTIONAL},
     "harness/core/util/file_probe.py": {"/proc": GUARDED},
     "harness/clusters/docker/floating_address.py": {"/proc": GUARDED},
+    "harness/clusters/docker/logs/probe.py": {"/proc": ON_NODE},
     "harness/clusters/docker/helper.py": {"/sys": ON_NODE},
     "harness/clusters/docker/inspector.py": {"/proc": ON_NODE},
     "harness/clusters/docker/locality.py": {"/proc": GUARDED, "socket.AF_NETLINK": GUARDED, "socket.NETLINK_ROUTE": GUARDED},
