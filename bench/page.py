@@ -37,6 +37,7 @@ GENERATORS = (
     speed_page.format_speed,
     speed_page.format_workload_speed,
     speed_page.format_long_runs,
+    speed_page.format_tracing,
 )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import statistics
 from collections.abc import Iterator
 
-from evidence_blocks import format_range, format_source, format_table, read_newest_rows
+from evidence_blocks import Row, format_range, format_source, format_table, read_newest_rows
 from peers import GROUPS, PEERS
 
 # Each peer appears at a small and a large size if it was measured at both, so that the table shows losses as well as wins.
@@ -58,6 +58,23 @@ def format_workload_speed() -> Iterator[str]:
     yield from format_table("runs | median | longest | memory", lines)
     measured = [newest[name + suffix] for name in names for suffix in ("", ", invalid")]
     yield from format_source("./dev bench peers workloads", "peers", measured)
+
+
+def _compare_latency(row: Row, figure: str) -> str:
+    """Return a latency without tracing, and the median and the range of what tracing added to it in each round."""
+    pairs = zip(row["untraced"], row["traced"], strict=True)
+    changes = sorted(100 * (traced[figure] / untraced[figure] - 1) for untraced, traced in pairs)
+    usual_ms = statistics.median(run[figure] for run in row["untraced"])
+    return f"{usual_ms:.1f} ms, {statistics.median(changes):+.0f} % ({changes[0]:+.0f} to {changes[-1]:+.0f})"
+
+
+def format_tracing() -> Iterator[str]:
+    """Yield each system's latency without tracing, and what tracing adds."""
+    rows = read_newest_rows("tracing")
+    figures = ("median_ms", "mean_ms", "p99_ms")
+    lines = ((f"`{row['case']}`", len(row["traced"]), *(_compare_latency(row, figure) for figure in figures)) for row in rows)
+    yield from format_table("system | pairs of runs | median latency | mean | p99", lines)
+    yield from format_source("./dev bench tracing", "tracing", rows)
 
 
 def format_long_runs() -> Iterator[str]:
