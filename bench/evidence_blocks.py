@@ -65,7 +65,7 @@ def format_commits(name: str, rows: Iterable[Row]) -> str:
         return "not recorded"
     text = format_names(commits)
     if len(commits) > MAX_LISTED_COMMITS:
-        text = f"{len(commits)} from `{commits[0]}` to `{commits[-1]}`"
+        text = f"{len(commits)} commits from `{commits[0]}` to `{commits[-1]}`"
     if not all(used):
         text += ", and some not recorded"
     return text
