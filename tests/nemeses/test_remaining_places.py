@@ -1,7 +1,5 @@
 """Tests how the time after a round is spent on untried places, in virtual time and with an imitated tracer."""
 
-import asyncio
-
 import pytest
 
 from splitbrain.nemeses.schedule.place_tries import PlaceTries
@@ -20,7 +18,6 @@ class ScriptedTriggers:
         return ["a", "b", "c"]
 
     async def arm_episode(self, lines, first_line, nodes_by_line):
-        await asyncio.sleep(1)
         self.tries.on_held_node[next(self._hits, "a")] += 1
 
 
