@@ -84,7 +84,7 @@ class Places:
 
 
 def _is_random_id(name: str) -> bool:
-    """A replay would wait in vain for such a name. Few ids look like words, and a word that is taken for one only widens its place."""
+    """Return whether a name mixes letter cases as no camel-case word does. A word that is mistaken for an id only widens its place."""
     has_both_cases = name not in (name.lower(), name.upper())
     return has_both_cases and not _CAMEL_CASE.fullmatch(name)
 
