@@ -21,6 +21,7 @@ from .vdso import VdsoMemory, plan_patch, vdso_address
 SYS_CLOCK_GETTIME = {"x86_64": 228, "aarch64": 113}.get(os.uname().machine, 228)  # system call number
 READING_FORMAT = struct.Struct("<qqq")
 READINGS_PER_IMAGE = 3
+READY = b"!"
 
 
 class ClockReading(NamedTuple):
@@ -44,6 +45,7 @@ def read_clocks(images: dict[int, bytes]) -> dict[int, ClockReading]:
         try:
             os.close(request_write)
             os.close(reply_read)
+            os.write(reply_write, READY)
             # Take one reading for each byte that the parent sends, until it closes the pipe.
             while os.read(request_read, 1):
                 os.write(reply_write, READING_FORMAT.pack(*_take_best_reading(entry_offset)))
@@ -54,6 +56,8 @@ def read_clocks(images: dict[int, bytes]) -> dict[int, ClockReading]:
     os.close(reply_write)
     readings = {}
     try:
+        # Until it is ready, the child runs Python's fork handlers. One that reads the clock would crash in a half-written vDSO.
+        os.read(reply_read, len(READY))
         with contextlib.suppress(OSError, struct.error), VdsoMemory(child) as memory:  # the child is not writable, or crashed
             for pid, vdso_code in images.items():
                 # The child is waiting on the pipe, so it is not executing the vDSO that is being replaced.

@@ -21,7 +21,8 @@ MS, S = 1_000_000, 1_000_000_000
 
 @pytest.fixture
 def process():
-    started = subprocess.Popen([sys.executable, "-I", "-c", "input()"], stdin=subprocess.PIPE)
+    started = subprocess.Popen([sys.executable, "-I", "-c", "print(flush=True); input()"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    started.stdout.readline()  # Popen returns during the exec, before the process has a vDSO
     yield started
     started.kill()
     started.communicate()
