@@ -94,13 +94,15 @@ def build_level_verdict(result: LevelResult, expected: str, by_sessions: bool) -
         return Verdict.unknown("nothing-observed", reason, facts=result.figures)
     counts = result.counts + Counter({cycles.type: cycles.found for cycles in result.cycles})
     # `causal` always includes session order, and `causal-cerone` never. The two weaker levels do in a history of sessions.
+    session_violations = violated_level_names(result.violated_level) if by_sessions and result.violated_level is not None else []
     by_sessions = by_sessions and expected != CERONE
-    violated_names = violated_level_names(result.violated_level) if by_sessions and result.violated_level is not None else []
+    violated_names = session_violations if by_sessions else []
     violated = {model_named(name) for name in violated_names} | ruled_out(counts)
     if result.violated_level is not None:
         violated.add(CAUSAL)
     checked = [name for level, name in reversed(LEVEL_NAMES.items()) if level <= result.upto]
-    holding = [name for name in checked if model_named(name) not in violated][:1]
+    # A level holds only if a check for it would pass, also when the expected model ignores the sessions.
+    holding = [name for name in checked if model_named(name) not in violated and name not in session_violations][:1]
     if not by_sessions and result.upto == Level.CAUSAL and CAUSAL in violated and CERONE not in violated:
         holding = [CERONE]
     valid: Valid = True

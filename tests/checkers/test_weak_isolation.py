@@ -121,6 +121,21 @@ def test_levels_exclude_session_order_in_real_time_histories():
     assert verdict.not_models == ["strong-session-snapshot-isolation"]
 
 
+@pytest.mark.parametrize("expected", [*LEVELS_WEAKEST_FIRST, "causal-cerone"])
+@pytest.mark.parametrize("type_", PLANTS)
+def test_a_level_that_is_said_to_hold_is_valid_when_asked_for(type_, expected):
+    history = as_history(plant(valid(30, 1), type_))
+    assert all(check(history, level).valid is True for level in check(history, expected).holds)
+
+
+@pytest.mark.parametrize("expected", ["causal", "causal-cerone"])
+def test_weaker_levels_of_a_session_history_include_session_order_whatever_is_expected(expected):
+    missed_own_write = [(0, [["w", "x", 1]]), (0, [["r", "x", None]])]
+    missed_cause = [(1, [["w", "y", 1]]), (2, [["r", "y", 1], ["w", "z", 1]]), (3, [["r", "y", None], ["r", "z", 1]])]
+    verdict = check(sessions(*missed_own_write, *missed_cause), expected)
+    assert verdict.valid is False and verdict.holds == ["read-committed"]
+
+
 def test_message_explains_each_edge():
     (anomaly,) = check(sessions((0, [["w", "x", 1]]), (0, [["w", "x", 2], ["w", "y", 2]]), (1, [["r", "y", 2], ["r", "x", 1]]))).anomalies
     assert anomaly.message == (
