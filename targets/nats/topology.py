@@ -58,10 +58,12 @@ async def step_down(access: Access) -> None:
 
 
 def list_replica_servers(stream: Mapping[str, Any]) -> list[str]:
-    """Return the servers that a stream's description names as its leader and followers; [] if it names no leader."""
+    """Return the servers that a stream's description names as its leader and followers; [] unless it comes from a leader."""
     cluster = stream.get("cluster", {})
-    followers = [replica["name"] for replica in cluster.get("replicas", ())]
-    return [cluster["leader"], *followers] if cluster.get("leader") else []
+    leader = cluster.get("leader")
+    if not leader or not leads_stream(leader, stream):
+        return []
+    return [leader, *(replica["name"] for replica in cluster.get("replicas", ()))]
 
 
 def leads_stream(server: str, stream: Mapping[str, Any]) -> bool:
