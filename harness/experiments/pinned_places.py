@@ -15,17 +15,19 @@ _RARE_CONDITION = re.compile(rf"\s*{RARE_CALL}( while starting)?")
 
 
 def pin_places(episode: EpisodeCase, faults: Sequence[FaultInterval]) -> EpisodeCase:
-    """Return the episode with a line for each place of these faults. It is unchanged if it had none of them."""
+    """Return the episode with a line for each of these faults at places, except for repeats. It is unchanged if it had none of them."""
     rare = {position: line for position, line in enumerate(episode.lines) if _RARE_CONDITION.match(str(line.get("when", "")))}
-    pinned: dict[str, Line] = {}
+    pinned: dict[str, Line] = {}  # by name
     for fault in faults:
         point = fault.value.get("point", {})
         if not fault.in_place or fault.value.get("episode") != episode.name or point.get("position") not in rare:
             continue
         line = rare[point["position"]]
         when = point["place"] + _RARE_CONDITION.sub("", line["when"], count=1)
-        changes = {"name": f"place-{fault.invoked}", "when": when, "after": format_time(point["held_s"]), "times": 1, "optional": True}
-        pinned[when] = {**line, **changes}
+        at_place = {**line, "when": when, "after": format_time(point["held_s"]), "times": 1, "optional": True}
+        if at_place not in pinned.values():  # a bug may need a particular hold or fault, so the place alone does not make a repeat
+            pinned[f"place-{fault.invoked}"] = at_place
     if not pinned:
         return episode
-    return episode._replace(lines=remove_lines([*episode.lines, *pinned.values()], rare))
+    named = [{**line, "name": name} for name, line in pinned.items()]
+    return episode._replace(lines=remove_lines([*episode.lines, *named], rare))
