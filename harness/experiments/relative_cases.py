@@ -141,15 +141,20 @@ def _list_episode_cases(
     groups = [[plays[position]] for position in list(dict.fromkeys(positions))[:MAX_SUSPECTS]]
     if positions and positions[0] > 0:  # a bug may show only in the episode after the one that triggered it
         groups.insert(1, list(plays[positions[0] - 1 : positions[0] + 1]))
-    cases: dict[tuple[str, ...], Variant] = {}
+    cases: list[Variant] = []
     for group in [*groups, list(plays)]:
         names = tuple(dict.fromkeys(play.name for play in group))
         needed_s = math.ceil(PLAYS_PER_RUN * sum(play.to_s - play.from_s for play in group))
         case = base.with_changes(time_limit=min(base.plan.time_limit, max(float(needed_s), base.plan.time_limit / 3)))
         played = [fault for fault in faults if group[0].from_s <= fault.start / 1e9 <= group[-1].to_s]
         case = case._replace(episodes=[pin_places(source.episodes[name], played) for name in names])
-        cases.setdefault(names, Variant(_describe_episodes(names), case))
-    return list(cases.values())
+        if any(each.case.episodes == case.episodes for each in cases):
+            continue
+        what = _describe_episodes(names)
+        if any(each.what == what for each in cases):  # other plays of the same episode have hit other places
+            what += f", with the places from {group[0].from_s:.0f} to {group[-1].to_s:.0f} s"
+        cases.append(Variant(what, case))
+    return cases
 
 
 def _locate_play(plays: Sequence[_Play], suspect: Episode) -> int | None:

@@ -1,10 +1,16 @@
 """Shrinking replaces an episode's waits for any rare call by the places at which the run injected faults."""
 
+import json
+
 from splitbrain.harness.check.intervals import fault_intervals
+from splitbrain.harness.core.protocols.points import PLACES
+from splitbrain.harness.core.verdict import Episode, Example, Happened
 from splitbrain.harness.experiments.pinned_places import pin_places
 from splitbrain.harness.experiments.reductions import EpisodeCase
-from splitbrain.harness.experiments.relative_cases import read_source
-from tests.harness.fault_histories import make_fault_history
+from splitbrain.harness.experiments.relative_cases import list_relative_cases, read_source
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.results import Results
+from tests.harness.fault_histories import S, make_fault_history
 
 EPISODE = read_source("default").episodes["rare-places"]
 SYNC, UNLINK = "before fsync ./wal", "after unlink ./log"
@@ -36,3 +42,16 @@ def test_each_fault_at_a_place_is_kept():
 
 def test_a_play_may_miss_a_pinned_place():
     assert pin(make_kill(1, UNLINK))[0]["optional"]
+
+
+def test_the_places_of_the_suspected_play_come_first_and_then_also_the_earlier_ones(tmp_path, monkeypatch):
+    events = [{"time": at_s * S, "event": "episode", "name": EPISODE.name} for at_s in (10, 20)]
+    events += [{"time": 30 * S, "event": "phase", "phase": "heal"}, {"time": 31 * S, "event": PLACES}]
+    (tmp_path / "events.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events))
+    history = make_fault_history(make_kill(12, SYNC), make_kill(22, UNLINK))
+    monkeypatch.setattr("splitbrain.harness.experiments.relative_cases.read_history", lambda _: history)
+    happened = Happened(episodes=[Episode(EPISODE.name, 20.0, None, [])])
+    results = Results(1, "", False, example=Example("stale-read", (23.0, 24.0), happened=happened))
+    cases = list_relative_cases(Plan("etcd"), "", tmp_path, results, "stale-read")
+    assert [[line["when"] for line in list_pinned(each.case.episodes[0])] for each in cases] == [[UNLINK], [SYNC, UNLINK]]
+    assert cases[0].what != cases[1].what
