@@ -68,6 +68,13 @@ def test_key_is_retired_after_the_crash_limit():
     assert all(MAX_CRASHES <= len(ops) <= MAX_CRASHES + 6 for ops in list(keys.values())[:-1])
 
 
+def test_definite_failures_do_not_retire_a_key():
+    def count_keys(complete):
+        return len(group_by_key(list_invocations(simulate(limit(200, make_workload().load()), complete, 6))))
+
+    assert count_keys(lambda op: replace(perfect(op), type=FAIL)) == count_keys(perfect)
+
+
 @pytest.mark.parametrize("outcome", [FAIL, INFO])
 @pytest.mark.parametrize("crash_ns", range(20, 60, 10))
 def test_a_group_without_readers_reads_a_key_after_an_outage_before_it_overwrites_it(outcome, crash_ns):

@@ -166,3 +166,9 @@ def test_more_faults_are_not_advised_for_a_node_that_answered_no_final_read():
     reasons = [Reason("no-final-read", "no final read succeeded on n3")]
     advice = advise_on_unknown(Results(1, "x", "unknown", reasons=reasons, checkers={"coverage": {"valid": "unknown"}}))
     assert "--final-wait" in advice and "--time-limit" not in advice
+
+
+def test_a_longer_final_wait_is_not_advised_if_the_run_also_lacks_something_else():
+    reasons = [Reason("no-final-read", "no final read succeeded on n3"), Reason("too-few-operations", "too few writes succeeded")]
+    advice = advise_on_unknown(Results(1, "x", "unknown", reasons=reasons, checkers={"coverage": {"valid": "unknown"}}))
+    assert "--final-wait" not in advice
