@@ -44,8 +44,8 @@ class Layout(NamedTuple):
 
 
 FIRST_SCREEN = Layout(1280, 800)
-WITH_FINDING = Layout(1280, 912)
-WITH_NEXT_STEP = Layout(1280, 836)
+WITH_FINDING = Layout(1280, 930)
+WITH_NEXT_STEP = Layout(1280, 878)
 WITH_TIMELINE = Layout(1280, 2015)
 LAYOUTS = {"light": Layout(1280, 2600), "dark": Layout(1280, 2600, dark=True), "narrow": Layout(390, 3600)}
 MIN_WINDOW_WIDTH = 500  # Chromium opens no narrower window, so a narrower page is shown in a frame
