@@ -130,13 +130,18 @@ def _explain_excess(row: FaultCost) -> str:
 
 
 def _may_be_several_losses(row: FaultCost, rows: Sequence[FaultCost], losses: Sequence[FaultLoss]) -> bool:
-    """Return whether a row is within its limit if earlier outages, which no read clears, each lost the writes before them."""
-    suspects = [other for other in rows if other.maybe_lost and other.from_s < row.from_s and other.writes and other.writes.down_s]
+    """Return whether a row is within its limit if other faults, which no read clears, each lost a part that is within theirs."""
+    suspects = [other for other in rows if other.maybe_lost]
+    earlier_outages = [other for other in suspects if other.from_s < row.from_s and other.writes and other.writes.down_s]
+    later_faults = [other for other in suspects if other.from_s > row.from_s]
     for loss in (loss for loss in losses if loss.row is row):
         rest = loss
-        for other in suspects:
+        for other in earlier_outages:  # each may have lost the writes before it
             if rest.first_s < other.from_s < rest.last_s and loss.uptime.measure(rest.first_s, other.from_s) <= (other.max_loss_s or -1):
                 rest = rest._replace(first_s=other.from_s)
+        for other in reversed(later_faults):  # each may have lost the writes from its beginning on
+            if rest.first_s < other.from_s < rest.last_s and loss.uptime.measure(other.from_s, rest.last_s) <= (other.max_loss_s or -1):
+                rest = rest._replace(last_s=other.from_s)
         if rest.exceeds(row.max_loss_s or 0.0):
             return False
     return True

@@ -103,7 +103,8 @@ class _Dating:
         if are_scattered:
             groups = list(self._group(writes, is_series=False))
         else:
-            groups = [group for series in all_series for group in self._group(series, is_series=True)]
+            parts = [part for series in all_series for part in self._split_at_failovers(series)]
+            groups = [group for part in parts for group in self._group(part, is_series=True)]
         if (are_scattered or len(all_series) == 1) and self._are_steady(writes):
             groups = [group._replace(may_need_no_fault=True) for group in groups]
         alike: dict[object, list[_Group]] = {}
@@ -195,6 +196,25 @@ class _Dating:
         margin = MAX_CHANCE_SPACINGS * (last - first) / (len(writes) - 1)
         return bool(first - times[0] <= margin and times[-1] - last <= margin)
 
+    def _split_at_failovers(self, series: list[Dated]) -> Iterator[list[Dated]]:
+        """Split a series wherever it outlasts the fault with which it began, and a later fault on the primary explains the rest."""
+        while (boundary := self._find_next_failover(series)) < series[-1].acknowledged:
+            count = bisect_right(series, boundary, key=lambda write: write.acknowledged)
+            yield series[:count]
+            series = series[count:]
+        yield series
+
+    def _find_next_failover(self, series: Sequence[Dated]) -> float:
+        """Return the time from which a later fault answers for a series rather than the one with which it began, or `inf`."""
+        if not (at_onset := self._list_at_onset(series)):
+            return inf
+        # The first fault has done its harm once its nodes are back and a read has missed a write.
+        done = max(min(write.missed for write in series), *(each.until for each in at_onset))
+        first, last, nodes = series[0].acknowledged, series[-1].acknowledged, self._list_nodes(series)
+        later = [each for each in self.suspects if each.fault.start > first + IN_FLIGHT_NS and each.interrupts(nodes)]
+        starts = [each.fault.start for each in later if each.can_act(done, last - IN_FLIGHT_NS)]
+        return max(done, min(starts, default=inf))
+
     def _group(self, writes: list[Dated], is_series: bool) -> Iterator[_Group]:
         """Divide writes, which are in order of acknowledgement, among anchors."""
         nodes, last = self._list_nodes(writes), writes[-1].acknowledged
@@ -218,6 +238,9 @@ class _Dating:
                 members = [write for write in members if write.acknowledged < restart]
             may_need_no_fault = is_series and not self._needs_fault(members, candidates)
             candidates += [each for each in suspects if _may_have_erased(each, members) and each not in candidates]
+            # The anchor's miss says nothing about the faults under which later members were acknowledged.
+            since_miss = [each for each in suspects if anchor.missed < each.fault.start <= members[-1].acknowledged]
+            candidates += [each for each in since_miss if each not in candidates]
             group = _Group(anchor, members, tuple(each.fault.invoked for each in candidates), may_need_no_fault)
             if is_series and not self.has_loss_limit:  # a limit must hold even if the last crash lost them all
                 yield from self._divide_among_crashes(group, candidates)

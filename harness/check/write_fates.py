@@ -192,7 +192,9 @@ def _is_counted(write: Write, at_end: AtEnd) -> bool:
 def _apply_window(write: Write, at_end: AtEnd) -> Write:
     """Give a write the end of its loss's window, which also rests on the samples. No later fault can then explain it."""
     ends_s = [loss.between_s[1] for loss in at_end.lost if loss.ops[0] <= write.ack.index <= loss.ops[1]]
-    return write._replace(missed_at=max(ends_s) * 1e9) if ends_s else write
+    missed_at = max(ends_s, default=-inf) * 1e9
+    # A deposed primary may go on losing writes after the first miss.
+    return write._replace(missed_at=missed_at) if missed_at >= write.ack.time else write
 
 
 def _find_rival_primaries(events: Sequence[Any]) -> set[str]:
@@ -252,11 +254,11 @@ def _drop_lagging(on_some_nodes: Sequence[Write], kept: Sequence[Write]) -> list
 
 def _find_register_fates(history: History, contents: _Contents, at_end: AtEnd) -> Fates:
     """Return the fates of the registers' last writes. Only the checker can tell a lost one from one that was overwritten."""
-    losses = {index: loss for loss in at_end.lost for index in loss.ops[:2]}  # by their first and last acknowledgements
+    acknowledgements = {index for loss in at_end.lost for index in loss.ops[:2]}  # the first and the last of each loss
     lost = []
     for call, done in history.calls():
-        if done is not None and done.index in losses:
-            lost.append(Write(call, done, missed_at=losses[done.index].between_s[1] * 1e9))
+        if done is not None and done.index in acknowledgements:
+            lost.append(_apply_window(Write(call, done), at_end))
     kept = [write for item, write in contents.latest.values() if item.key in contents.shown and not contents.find_lacking(item)]
     return Fates(lost, kept)
 

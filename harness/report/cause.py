@@ -201,7 +201,8 @@ def _describe_loss(at_end: AtEnd, loss: Loss) -> str:
     span = f"between {first:.1f} s and {last:.1f} s" if last - first >= 0.1 else f"at {first:.1f} s"
     were = "was" if loss.count == 1 else "were"
     seen = f"still readable at {last_seen:.1f} s, " if loss.seen else ""
-    return f"{subject} {were} acknowledged{clients_text} {span}; {seen}found missing at {missing:.1f} s"
+    found = "some were found" if missing < last else "found"
+    return f"{subject} {were} acknowledged{clients_text} {span}; {seen}{found} missing at {missing:.1f} s"
 
 
 def _describe_preceding(loss: Loss) -> str:

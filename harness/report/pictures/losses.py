@@ -128,7 +128,12 @@ def _describe_loss(loss: Loss, scene: Scene) -> Iterator[Row]:
     yield Row(f"Acknowledged {_format_times(first, last, scene)}{clients}", "sb-acknowledged", [(first, last)])
     if loss.seen:
         yield Row(f"Still returned by a read {_format_times(present, present, scene)}", "sb-placed", [(present, present)])
-    vanished = "Vanished" if loss.count == 1 else "If they vanished at once, it was"
+    if loss.count == 1:
+        vanished = "Vanished"
+    elif missing < last:  # the others were not yet written
+        vanished = "Some of them vanished"
+    else:
+        vanished = "If they vanished at once, it was"
     yield Row(f"{vanished} {_format_times(present, missing, scene)}", "sb-vanished", [(present, missing)])
     for shrink in loss.shrank[:MAX_SHRINKS]:
         drops = ", ".join(f"{node} went from {before:,} to {after:,} entries" for node, (before, after) in shrink.nodes.items())

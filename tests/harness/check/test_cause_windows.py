@@ -6,6 +6,7 @@ import splitbrain as sb
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.harness.check.circumstances import annotate_causes
 from splitbrain.harness.check.known_findings import _coincides_with_faults, match_known_finding
+from splitbrain.harness.check.write_fates import find_fates
 from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED
 from splitbrain.harness.core.verdict import Anomaly, Example
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT
@@ -16,6 +17,7 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun, isolate, to_ns
 from testkit.harness.known_culprits import HARMS, CulpritRun
+from testkit.pictures import draw, read_text
 
 
 def check(folder):
@@ -304,3 +306,49 @@ def test_a_repeated_crash_answers_for_the_writes_before_it_unless_a_read_clears_
 @pytest.mark.parametrize(("limit", "valid"), [("3.5s", "unknown"), ("2s", False)])
 def test_a_loss_is_not_accepted_because_two_crashes_may_have_shared_it(tmp_path, limit, valid):
     assert sb.check(lose_across_crashes().store(tmp_path / "run"), max_loss=limit).results.valid == valid
+
+
+def lose_across_failovers(missed_at=14, second=(11, 13, 24), second_node="n2"):
+    """Return a run in which n1 and then n2 go on as deposed primaries, so that writes are lost from 3 to 24 s without a pause."""
+    start, end, rejoined = second
+    run = SimulatedRun().inject("partition", 3, 9, rejoins={"n1": 13.5}, **isolate("n1"))
+    run.inject("partition", start, end, rejoins={second_node: rejoined}, **isolate(second_node))
+    run.inject("pause", 20, 21, nodes=["n3"])
+    run.emit(0, "primary-changed", primaries=["n1"]).emit(5, "primary-changed", before=["n1"], primaries=["n1", "n2"])
+    run.add_load(lambda at, node, *_: LOSE if 3 <= at < 24 and node == ("n1" if at < 13 else "n2") else None).finish()
+    if missed_at:
+        missing = [next(op.index for op in run.ops if (op.type, op.node) == ("ok", "n1") and op.time > to_ns(6))]
+        began, ended = to_ns(missed_at), to_ns(missed_at + 0.1)
+        run.emit(missed_at, SAMPLE_EVENT, began=began, ended=ended, present=[], missing=missing, is_complete=True)
+    return run
+
+
+def test_each_of_two_failovers_in_a_row_answers_for_its_own_losses(tmp_path):
+    results, _ = check(lose_across_failovers().store(tmp_path / "run"))
+    first, second = sorted(results.at_end[0].lost, key=lambda loss: loss.acknowledged_s)
+    assert [round(time) for time in (*first.acknowledged_s, *second.acknowledged_s)] == [3, 14, 14, 24]
+    assert all(loss.acknowledged_s[1] <= loss.between_s[1] for loss in (first, second))
+    assert [row.lost for row in results.availability] == [first.count, second.count, 0]
+
+
+@pytest.mark.parametrize("missed_at", [14, None])
+@pytest.mark.parametrize(("limit", "valid"), [("15s", "unknown"), ("5s", False)])
+def test_the_losses_of_two_failovers_in_a_row_are_not_added_up_against_the_limit(tmp_path, missed_at, limit, valid):
+    assert sb.check(lose_across_failovers(missed_at).store(tmp_path / "run"), max_loss=limit).results.valid == valid
+
+
+def test_a_fault_amid_the_losses_is_not_cleared_by_an_earlier_miss(tmp_path):
+    results, _ = check(lose_across_failovers(second=(16, 17, 17), second_node="n3").store(tmp_path / "run"))
+    (loss,) = results.at_end[0].lost
+    assert [(row.lost, row.maybe_lost) for row in results.availability] == [(loss.count, 0), (0, loss.count), (0, loss.count)]
+
+
+def test_writes_are_not_said_to_be_missing_before_they_were_acknowledged(tmp_path):
+    run = lose_across_failovers(second=(16, 17, 17), second_node="n3")
+    results, parts = check(run.store(tmp_path / "run"))
+    assert parts["timeline"].endswith("; some were found missing at 14.1 s")
+    history, context = run.finish()
+    lost = find_fates(history, context.events, results.at_end).lost
+    assert len(lost) == results.at_end[0].on_no_node and all(write.ack.time <= write.missed_at for write in lost)
+    text = read_text(draw(results.anomalies[0], history, results))
+    assert "Some of them vanished between" in text and "at once" not in text
