@@ -158,7 +158,7 @@ async def _check_roles_and_preflight(lab):
         await Mariadb({**lab.target.opt, "user": "nobody"}).survey(lab.site)
     await _ask(lab, "n2", "stop slave")
     assert "n2 is not replicating" in (await lab.target.survey(lab.site)).trouble
-    assert "is not replicating" in await lab.target.ready(lab.access("n2"))
+    assert "replication has stopped" in await lab.target.ready(lab.access("n2"))
     await _ask(lab, "n2", "start slave")
 
 
