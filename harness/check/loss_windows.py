@@ -168,7 +168,10 @@ class _Dating:
         if is_first_write(series[0].gap.acknowledged, self.history):
             return []
         near = [suspect for suspect in self.suspects if abs(series[0].acknowledged - suspect.fault.start) <= IN_FLIGHT_NS]
-        on_all_nodes = max((write.well for write in series if write.well == write.shown), default=0)  # only that evidence has no lag
+        complete = [write.well for write in series if write.well == write.shown]  # only that evidence has no lag
+        # A sample that also misses a write, or follows a miss, may show only what a later fault lost.
+        first_miss = min(write.missed for write in series)
+        on_all_nodes = max((time for time in complete if time < first_miss - LAG_NS), default=0)
         return [suspect for suspect in near if suspect.until >= on_all_nodes and suspect.interrupts(self._list_nodes(series))]
 
     def _are_scattered(self, all_series: Sequence[Sequence[Dated]]) -> bool:

@@ -308,7 +308,7 @@ def test_a_loss_is_not_accepted_because_two_crashes_may_have_shared_it(tmp_path,
     assert sb.check(lose_across_crashes().store(tmp_path / "run"), max_loss=limit).results.valid == valid
 
 
-def lose_across_failovers(missed_at=14, second=(11, 13, 24), second_node="n2"):
+def lose_across_failovers(missed_at=14, second=(11, 13, 24), second_node="n2", shows_later_write=False):
     """Return a run in which n1 and then n2 go on as deposed primaries, so that writes are lost from 3 to 24 s without a pause."""
     start, end, rejoined = second
     run = SimulatedRun().inject("partition", 3, 9, rejoins={"n1": 13.5}, **isolate("n1"))
@@ -319,12 +319,15 @@ def lose_across_failovers(missed_at=14, second=(11, 13, 24), second_node="n2"):
     if missed_at:
         missing = [next(op.index for op in run.ops if (op.type, op.node) == ("ok", "n1") and op.time > to_ns(6))]
         began, ended = to_ns(missed_at), to_ns(missed_at + 0.1)
-        run.emit(missed_at, SAMPLE_EVENT, began=began, ended=ended, present=[], missing=missing, is_complete=True)
+        later = next(op.index for op in run.ops if (op.type, op.node) == ("ok", "n2") and op.time > to_ns(13.1))
+        present = [later] if shows_later_write else []
+        run.emit(missed_at, SAMPLE_EVENT, began=began, ended=ended, present=present, missing=missing, is_complete=True)
     return run
 
 
-def test_each_of_two_failovers_in_a_row_answers_for_its_own_losses(tmp_path):
-    results, _ = check(lose_across_failovers().store(tmp_path / "run"))
+@pytest.mark.parametrize("shows_later_write", [False, True])
+def test_each_of_two_failovers_in_a_row_answers_for_its_own_losses(tmp_path, shows_later_write):
+    results, _ = check(lose_across_failovers(shows_later_write=shows_later_write).store(tmp_path / "run"))
     first, second = sorted(results.at_end[0].lost, key=lambda loss: loss.acknowledged_s)
     assert [round(time) for time in (*first.acknowledged_s, *second.acknowledged_s)] == [3, 14, 14, 24]
     assert all(loss.acknowledged_s[1] <= loss.between_s[1] for loss in (first, second))
