@@ -101,10 +101,9 @@ class _Dating:
         writes = [write for series in all_series for write in series]
         are_scattered = self._are_scattered(all_series)
         if are_scattered:
-            groups = list(self._group(writes, is_series=False))
+            groups = list(self._group(writes, (), is_series=False))
         else:
-            parts = [part for series in all_series for part in self._split_at_failovers(series)]
-            groups = [group for part in parts for group in self._group(part, is_series=True)]
+            groups = [group for series in all_series for group in self._group_series(series)]
         if (are_scattered or len(all_series) == 1) and self._are_steady(writes):
             groups = [group._replace(may_need_no_fault=True) for group in groups]
         alike: dict[object, list[_Group]] = {}
@@ -199,29 +198,34 @@ class _Dating:
         margin = MAX_CHANCE_SPACINGS * (last - first) / (len(writes) - 1)
         return bool(first - times[0] <= margin and times[-1] - last <= margin)
 
-    def _split_at_failovers(self, series: list[Dated]) -> Iterator[list[Dated]]:
-        """Split a series wherever it outlasts the fault with which it began, and a later fault on the primary explains the rest."""
-        while (boundary := self._find_next_failover(series)) < series[-1].acknowledged:
+    def _group_series(self, series: list[Dated]) -> Iterator[_Group]:
+        """Group a series. If it outlasts the faults with which it began, a later fault on the primary begins a series of its own."""
+        at_onset = self._list_at_onset(series)
+        while at_onset:
+            # These faults have done their harm once their nodes are back and a read has missed a write.
+            done = max(min(write.missed for write in series), *(each.until for each in at_onset))
+            successors = self._list_successors(series, done)
+            if not successors:
+                break
+            boundary = max(done, min(each.fault.start for each in successors))
             count = bisect_right(series, boundary, key=lambda write: write.acknowledged)
-            yield series[:count]
-            series = series[count:]
-        yield series
+            yield from self._group(series[:count], at_onset, is_series=True)
+            series, at_onset = series[count:], [each for each in successors if each.fault.start <= boundary]
+        yield from self._group(series, at_onset, is_series=True)
 
-    def _find_next_failover(self, series: Sequence[Dated]) -> float:
-        """Return the time from which a later fault answers for a series rather than the one with which it began, or `inf`."""
-        if not (at_onset := self._list_at_onset(series)):
-            return inf
-        # The first fault has done its harm once its nodes are back and a read has missed a write.
-        done = max(min(write.missed for write in series), *(each.until for each in at_onset))
-        first, last, nodes = series[0].acknowledged, series[-1].acknowledged, self._list_nodes(series)
-        later = [each for each in self.suspects if each.fault.start > first + IN_FLIGHT_NS and each.interrupts(nodes)]
-        starts = [each.fault.start for each in later if each.can_act(done, last - IN_FLIGHT_NS)]
-        return max(done, min(starts, default=inf))
+    def _list_successors(self, series: Sequence[Dated], since: float) -> list[Suspect]:
+        """Return the faults that interrupted the acknowledging nodes amid a series, and could act between a time and its end."""
+        # A fault at either end of the series has only begun it, or cut it off.
+        first, last = series[0].acknowledged + IN_FLIGHT_NS, series[-1].acknowledged - IN_FLIGHT_NS
+        if since >= last:
+            return []
+        nodes = self._list_nodes(series)
+        return [each for each in self.suspects if each.fault.start > first and each.can_act(since, last) and each.interrupts(nodes)]
 
-    def _group(self, writes: list[Dated], is_series: bool) -> Iterator[_Group]:
+    def _group(self, writes: list[Dated], began_with: Sequence[Suspect], is_series: bool) -> Iterator[_Group]:
         """Divide writes, which are in order of acknowledgement, among anchors."""
         nodes, last = self._list_nodes(writes), writes[-1].acknowledged
-        at_onset = _collect_ids(self._list_at_onset(writes) if is_series else ())
+        at_onset = _collect_ids(began_with)
         # A fault still acts while the losses that began with it go on, as when nobody tells a primary that it was replaced.
         suspects = [each._replace(until=max(each.until, last)) if each.fault.invoked in at_onset else each for each in self.suspects]
         ending = self._list_at_end(writes, self.suspects) if is_series else []
@@ -241,9 +245,7 @@ class _Dating:
                 members = [write for write in members if write.acknowledged < restart]
             may_need_no_fault = is_series and not self._needs_fault(members, candidates)
             candidates += [each for each in suspects if _may_have_erased(each, members) and each not in candidates]
-            # The anchor's miss says nothing about the faults under which later members were acknowledged.
-            since_miss = [each for each in suspects if anchor.missed < each.fault.start <= members[-1].acknowledged]
-            candidates += [each for each in since_miss if each not in candidates]
+            candidates += [each for each in _list_since_first_miss(suspects, members) if each not in candidates]
             group = _Group(anchor, members, tuple(each.fault.invoked for each in candidates), may_need_no_fault)
             if is_series and not self.has_loss_limit:  # a limit must hold even if the last crash lost them all
                 yield from self._divide_among_crashes(group, candidates)
@@ -325,6 +327,12 @@ def _may_have_erased(suspect: Suspect, writes: Sequence[Dated]) -> bool:
     if not suspect.took_all_down or not writes[0].acknowledged < suspect.fault.start < writes[-1].acknowledged:
         return False
     return all(write.well <= suspect.until for write in writes if write.acknowledged < suspect.fault.start)
+
+
+def _list_since_first_miss(suspects: Iterable[Suspect], writes: Sequence[Dated]) -> list[Suspect]:
+    """Return the faults that could act while writes were still being lost after the first miss. No single window clears those."""
+    first_miss, last = min(write.missed for write in writes), writes[-1].acknowledged
+    return [each for each in suspects if first_miss < last and each.can_act(first_miss, last)]
 
 
 def _is_repeated_by(earlier: Suspect, later: Suspect) -> bool:

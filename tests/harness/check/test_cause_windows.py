@@ -325,9 +325,11 @@ def lose_across_failovers(missed_at=14, second=(11, 13, 24), second_node="n2", s
     return run
 
 
-@pytest.mark.parametrize("shows_later_write", [False, True])
-def test_each_of_two_failovers_in_a_row_answers_for_its_own_losses(tmp_path, shows_later_write):
-    results, _ = check(lose_across_failovers(shows_later_write=shows_later_write).store(tmp_path / "run"))
+@pytest.mark.parametrize(
+    "variant", [{}, {"shows_later_write": True}, {"second": (11, 13, 18)}], ids=["plain", "sample of both", "losses outlast the rejoin"]
+)
+def test_each_of_two_failovers_in_a_row_answers_for_its_own_losses(tmp_path, variant):
+    results, _ = check(lose_across_failovers(**variant).store(tmp_path / "run"))
     first, second = sorted(results.at_end[0].lost, key=lambda loss: loss.acknowledged_s)
     assert [round(time) for time in (*first.acknowledged_s, *second.acknowledged_s)] == [3, 14, 14, 24]
     assert all(loss.acknowledged_s[1] <= loss.between_s[1] for loss in (first, second))
@@ -340,8 +342,9 @@ def test_the_losses_of_two_failovers_in_a_row_are_not_added_up_against_the_limit
     assert sb.check(lose_across_failovers(missed_at).store(tmp_path / "run"), max_loss=limit).results.valid == valid
 
 
-def test_a_fault_amid_the_losses_is_not_cleared_by_an_earlier_miss(tmp_path):
-    results, _ = check(lose_across_failovers(second=(16, 17, 17), second_node="n3").store(tmp_path / "run"))
+@pytest.mark.parametrize("missed_at", [14, 20.5])
+def test_a_fault_amid_the_losses_is_not_cleared_by_the_window_of_one_write(tmp_path, missed_at):
+    results, _ = check(lose_across_failovers(missed_at, second=(16, 17, 21), second_node="n3").store(tmp_path / "run"))
     (loss,) = results.at_end[0].lost
     assert [(row.lost, row.maybe_lost) for row in results.availability] == [(loss.count, 0), (0, loss.count), (0, loss.count)]
 
