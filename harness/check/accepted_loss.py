@@ -131,20 +131,30 @@ def _explain_excess(row: FaultCost) -> str:
 
 def _may_be_several_losses(row: FaultCost, rows: Sequence[FaultCost], losses: Sequence[FaultLoss]) -> bool:
     """Return whether a row is within its limit if other faults, which no read clears, each lost a part that is within theirs."""
-    suspects = [other for other in rows if other.maybe_lost]
-    earlier_outages = [other for other in suspects if other.from_s < row.from_s and other.writes and other.writes.down_s]
-    later_faults = [other for other in suspects if other.from_s > row.from_s]
+    earlier_outages = [other for other in rows if other.maybe_lost and other.from_s < row.from_s and other.writes and other.writes.down_s]
     for loss in (loss for loss in losses if loss.row is row):
         rest = loss
         for other in earlier_outages:  # each may have lost the writes before it
             if rest.first_s < other.from_s < rest.last_s and loss.uptime.measure(rest.first_s, other.from_s) <= (other.max_loss_s or -1):
                 rest = rest._replace(first_s=other.from_s)
-        for other in reversed(later_faults):  # each may have lost the writes from its beginning on
-            if rest.first_s < other.from_s < rest.last_s and loss.uptime.measure(other.from_s, rest.last_s) <= (other.max_loss_s or -1):
-                rest = rest._replace(last_s=other.from_s)
-        if rest.exceeds(row.max_loss_s or 0.0):
+        if rest.exceeds((row.max_loss_s or 0.0) + _measure_others_share(rest, rows)):
             return False
     return True
+
+
+def _measure_others_share(loss: FaultLoss, rows: Sequence[FaultCost]) -> float:
+    """Return how many seconds of a loss the other candidates that began with it or amid it may have taken, each within its limit."""
+    if loss.injection is None:
+        return 0.0
+    limits_s = {injection: row.max_loss_s or 0.0 for row in rows for injection in row.ops}
+    share_s = 0.0
+    for other in reversed(loss.candidates):
+        start_s = other.time / 1e9
+        is_separate = abs(start_s - loss.injection.time / 1e9) > MAX_PAUSE_S  # faults that begin together cause one failover
+        if is_separate and start_s > loss.first_s - MAX_PAUSE_S:
+            since_s = loss.uptime.measure(max(loss.first_s, start_s), loss.last_s)
+            share_s = min(since_s, share_s + limits_s.get(other.index, 0.0))
+    return share_s
 
 
 def doubt_count(verdict: Verdict) -> Reason | None:

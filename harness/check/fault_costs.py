@@ -41,13 +41,17 @@ class Uptime:
 
 
 class FaultLoss(NamedTuple):
-    """The lost writes whose likeliest cause is one fault of a row, and when the first and the last were acknowledged."""
+    """The lost writes whose likeliest cause is one fault of a row, and when the first and the last were acknowledged.
+
+    `candidates` are the injections of all faults that may have lost some of them.
+    """
 
     row: FaultCost
     injection: Op | None
     first_s: float
     last_s: float
     uptime: Uptime
+    candidates: Sequence[Op]
 
     @property
     def length_s(self) -> float:
@@ -137,10 +141,16 @@ def add_losses(rows: list[FaultCost], losses: Sequence[Loss], history: History) 
 def _divide_among_faults(row: FaultCost, losses: Sequence[Loss], history: History, uptime: Uptime) -> list[FaultLoss]:
     """Divide a row's losses. One long fault, such as slow links, may join several failovers in a row."""
     times: dict[int | None, list[float]] = defaultdict(list)
+    candidates: dict[int | None, set[int]] = defaultdict(set)
     for loss in losses:
         likeliest = next((injection for injection in loss.candidates or () if injection in row.ops), None)
         times[likeliest] += loss.acknowledged_s
-    return [FaultLoss(row, None if index is None else history.ops[index], min(own), max(own), uptime) for index, own in times.items()]
+        candidates[likeliest].update(loss.candidates or ())
+    divided = []
+    for index, own in times.items():
+        injection = None if index is None else history.ops[index]
+        divided.append(FaultLoss(row, injection, min(own), max(own), uptime, [history.ops[each] for each in sorted(candidates[index])]))
+    return divided
 
 
 def _measure_loss(row: FaultCost, losses: Sequence[FaultLoss]) -> None:

@@ -101,7 +101,7 @@ class _Dating:
         writes = [write for series in all_series for write in series]
         are_scattered = self._are_scattered(all_series)
         if are_scattered:
-            groups = list(self._group(writes, (), is_series=False))
+            groups = list(self._group(writes, (), (), is_series=False))
         else:
             groups = [group for series in all_series for group in self._group_series(series)]
         if (are_scattered or len(all_series) == 1) and self._are_steady(writes):
@@ -201,17 +201,19 @@ class _Dating:
     def _group_series(self, series: list[Dated]) -> Iterator[_Group]:
         """Group a series. If it outlasts the faults with which it began, a later fault on the primary begins a series of its own."""
         at_onset = self._list_at_onset(series)
-        while at_onset:
-            # These faults have done their harm once their nodes are back and a read has missed a write.
+        predecessors: list[Suspect] = []
+        while at_onset and not self.has_loss_limit:  # a limit must hold even if the first fault lost them all
+            # These faults have likely done their harm once their nodes are back and a read has missed a write.
             done = max(min(write.missed for write in series), *(each.until for each in at_onset))
             successors = self._list_successors(series, done)
             if not successors:
                 break
             boundary = max(done, min(each.fault.start for each in successors))
             count = bisect_right(series, boundary, key=lambda write: write.acknowledged)
-            yield from self._group(series[:count], at_onset, is_series=True)
+            yield from self._group(series[:count], at_onset, predecessors, is_series=True)
+            predecessors += at_onset
             series, at_onset = series[count:], [each for each in successors if each.fault.start <= boundary]
-        yield from self._group(series, at_onset, is_series=True)
+        yield from self._group(series, at_onset, predecessors, is_series=True)
 
     def _list_successors(self, series: Sequence[Dated], since: float) -> list[Suspect]:
         """Return the faults that interrupted the acknowledging nodes amid a series, and could act between a time and its end."""
@@ -222,8 +224,10 @@ class _Dating:
         nodes = self._list_nodes(series)
         return [each for each in self.suspects if each.fault.start > first and each.can_act(since, last) and each.interrupts(nodes)]
 
-    def _group(self, writes: list[Dated], began_with: Sequence[Suspect], is_series: bool) -> Iterator[_Group]:
-        """Divide writes, which are in order of acknowledgement, among anchors."""
+    def _group(
+        self, writes: list[Dated], began_with: Sequence[Suspect], predecessors: Sequence[Suspect], is_series: bool
+    ) -> Iterator[_Group]:
+        """Divide writes, which are in order of acknowledgement, among anchors. The losses of `predecessors` may have gone on into them."""
         nodes, last = self._list_nodes(writes), writes[-1].acknowledged
         at_onset = _collect_ids(began_with)
         # A fault still acts while the losses that began with it go on, as when nobody tells a primary that it was replaced.
@@ -246,6 +250,9 @@ class _Dating:
             may_need_no_fault = is_series and not self._needs_fault(members, candidates)
             candidates += [each for each in suspects if _may_have_erased(each, members) and each not in candidates]
             candidates += [each for each in _list_since_first_miss(suspects, members) if each not in candidates]
+            successors = self._list_successors(members, members[0].acknowledged) if began_with else []
+            listed = _collect_ids(candidates)
+            candidates += [each for each in (*predecessors, *successors) if each.fault.invoked not in listed]
             group = _Group(anchor, members, tuple(each.fault.invoked for each in candidates), may_need_no_fault)
             if is_series and not self.has_loss_limit:  # a limit must hold even if the last crash lost them all
                 yield from self._divide_among_crashes(group, candidates)

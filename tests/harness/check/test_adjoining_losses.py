@@ -1,0 +1,70 @@
+"""If writes are lost from one fault into the next, neither is cleared, and no limit is decided by a guess at their shares."""
+
+import pytest
+
+import splitbrain as sb
+from splitbrain.harness.core.write_samples import SAMPLE_EVENT
+from testkit.checkers.histories_availability import LOSE, REFUSE, SimulatedRun, isolate, to_ns
+
+
+def partition_primary(rejoined=9.5, **value):
+    """Return a run in which n1 is isolated from 3 to 9 s, and still claims to be primary after n2 was promoted."""
+    run = SimulatedRun().inject("partition", 3, 9, rejoins={"n1": rejoined}, **value, **isolate("n1"))
+    return run.emit(0, "primary-changed", primaries=["n1"]).emit(5, "primary-changed", before=["n1"], primaries=["n1", "n2"])
+
+
+def lose_and_check(run, folder, max_loss=None, down=(0, 0), missed_at=10):
+    """Lose all writes from 3 to 24 s, except that none succeeds while `down`. A sample misses an early one."""
+    run.add_load(lambda at, *_: REFUSE if down[0] <= at < down[1] else LOSE if 3 <= at < 24 else None).finish()
+    if missed_at:
+        missing = [next(op.index for op in run.ops if (op.type, op.f) == ("ok", "add") and op.time > to_ns(6))]
+        run.emit(
+            missed_at, SAMPLE_EVENT, began=to_ns(missed_at), ended=to_ns(missed_at + 0.1), present=[], missing=missing, is_complete=True
+        )
+    return sb.check(run.store(folder / "run"), **({"max_loss": max_loss} if max_loss else {})).results
+
+
+def test_a_loss_is_not_accepted_because_a_pause_of_the_deposed_primary_cut_it_in_two(tmp_path):
+    run = partition_primary().inject("pause", 13, 15, nodes=["n1"])
+    assert lose_and_check(run, tmp_path, "15s", down=(13, 15)).valid == "unknown"
+
+
+@pytest.mark.parametrize(("first_s", "second_s", "wrong"), [(12, 30, True), (30, 2, False)])
+def test_the_limit_of_a_fault_that_may_be_harmless_does_not_decide(tmp_path, first_s, second_s, wrong):
+    run = partition_primary(max_loss_s=first_s).inject("pause", 13, 13.3, nodes=["n1"], max_loss_s=second_s)
+    assert lose_and_check(run, tmp_path).valid != wrong
+
+
+def test_the_first_fault_is_not_cleared_of_the_losses_after_the_next_one(tmp_path):
+    first, second = lose_and_check(partition_primary().inject("pause", 13, 13.3, nodes=["n1"]), tmp_path).availability
+    assert first.maybe_lost == second.lost_in_doubt == second.lost > 0
+
+
+def test_a_second_failover_is_not_cleared_by_rejoining_before_the_losses_end(tmp_path):
+    run = partition_primary().inject("partition", 13, 16, rejoins={"n2": 17}, **isolate("n2"))
+    first, second = lose_and_check(run, tmp_path, missed_at=None).availability
+    assert second.maybe_lost == first.lost > 0
+
+
+@pytest.mark.parametrize(("limit", "valid"), [("11s", "unknown"), ("10s", False)])
+def test_the_second_failover_may_have_begun_to_lose_writes_long_after_its_fault(tmp_path, limit, valid):
+    run = partition_primary(rejoined=13.5).inject("partition", 10, 16, rejoins={"n2": 24}, **isolate("n2"))
+    assert lose_and_check(run, tmp_path, limit, missed_at=None).valid == valid
+
+
+def test_two_failovers_that_an_outage_joins_in_one_row_each_have_the_limit(tmp_path):
+    run = partition_primary().inject("partition", 13, 20, rejoins={"n2": 24}, **isolate("n2"))
+    results = lose_and_check(run, tmp_path, "12s", down=(9, 13))
+    assert (results.valid, len(results.availability)) == ("unknown", 1)
+
+
+def test_the_first_failover_has_its_share_if_the_second_is_the_likelier_cause(tmp_path):
+    run = partition_primary().inject("partition", 13, 20, rejoins={"n2": 24}, **isolate("n2")).inject("kill", 24, 25, nodes=["n2"])
+    results = lose_and_check(run, tmp_path, "12s", missed_at=None)
+    assert (results.valid, results.availability[0].lost) == ("unknown", 0)
+
+
+@pytest.mark.parametrize("period", [(0.5, 26), (3.5, 26), (22, 23)], ids=["long before", "with the failover", "near the end"])
+def test_a_fault_does_not_double_the_limit_unless_it_may_have_caused_half_of_the_loss(tmp_path, period):
+    run = partition_primary().inject("delay", *period, **isolate("n3"))
+    assert lose_and_check(run, tmp_path, "15s").valid is False
