@@ -3,8 +3,10 @@
 import pytest
 
 import splitbrain as sb
+from splitbrain.harness.check.write_fates import find_fates
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT
-from testkit.checkers.histories_availability import LOSE, REFUSE, SimulatedRun, isolate, to_ns
+from splitbrain.harness.report.kinds import make_report
+from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun, isolate, to_ns
 
 
 def partition_primary(rejoined=9.5, **value):
@@ -68,3 +70,32 @@ def test_the_first_failover_has_its_share_if_the_second_is_the_likelier_cause(tm
 def test_a_fault_does_not_double_the_limit_unless_it_may_have_caused_half_of_the_loss(tmp_path, period):
     run = partition_primary().inject("delay", *period, **isolate("n3"))
     assert lose_and_check(run, tmp_path, "15s").valid is False
+
+
+def test_the_first_failover_answers_for_the_losses_until_its_node_has_rejoined(tmp_path):
+    run = partition_primary(rejoined=17).inject("partition", 12, 20, rejoins={"n2": 24}, **isolate("n2"))
+    assert sorted(round(loss.acknowledged_s[1]) for loss in lose_and_check(run, tmp_path).at_end[0].lost) == [17, 24]
+
+
+def test_a_kill_that_ends_the_losses_gets_no_part_of_its_own(tmp_path):
+    run = partition_primary().inject("kill", 23.8, 25, nodes=["n1"])
+    assert [bool(row.lost) for row in lose_and_check(run, tmp_path).availability] == [True, False]
+
+
+def test_the_losses_stay_whole_if_only_the_final_reads_miss_them_and_a_node_never_rejoins(tmp_path):
+    run = partition_primary().inject("partition", 13, 16, rejoins={"n2": None}, **isolate("n2"))
+    (loss,) = lose_and_check(run, tmp_path, missed_at=None).at_end[0].lost
+    assert len(loss.candidates) == 2
+
+
+def test_a_sample_that_shows_the_first_lost_write_after_the_rejoin_clears_the_first_fault(tmp_path):
+    run = partition_primary().inject("power", 24, 25, nodes=NODES).add_load(lambda at, *_: LOSE if 3 <= at < 24 else None)
+    run.finish()
+    early = [next(op.index for op in run.ops if (op.type, op.f) == ("ok", "add") and op.time > to_ns(6))]
+    for at, present, missing in ((12, early, []), (26, [], early)):
+        run.emit(at, SAMPLE_EVENT, began=to_ns(at), ended=to_ns(at + 0.1), present=present, missing=missing, is_complete=True)
+    results = sb.check(run.store(tmp_path / "run")).results
+    assert [(bool(row.lost), row.maybe_lost) for row in results.availability] == [(False, 0), (True, 0)]
+    assert dict(make_report(results).list_brief_parts())["timeline"].endswith("; found missing at 26.1 s")
+    history, context = run.finish()
+    assert {round(write.missed_at / 1e9) for write in find_fates(history, context.events, results.at_end).lost} == {26}
