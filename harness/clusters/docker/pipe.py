@@ -17,11 +17,12 @@ import socket
 import sys
 import threading
 import time
+from collections.abc import Mapping
 
 import requests
 from docker.errors import APIError, NotFound
 
-from splitbrain.harness.clusters.docker.engine import RUN, Engine, format_api_error, is_owner_alive, run_labels
+from splitbrain.harness.clusters.docker.engine import ROLE, RUN, Engine, format_api_error, is_owner_alive
 from splitbrain.harness.clusters.docker.helper import FrameParser, attach_stdio, create_helper, remove_container, run_once
 from splitbrain.harness.clusters.docker.images import AGENT, RELAY
 from splitbrain.harness.clusters.docker.record import restore_containers
@@ -51,10 +52,10 @@ def main(plan_json: str) -> int:
     _copy_output(stream)
     code = _wait_for_exit(engine, container)
     if plan["keep"] and not is_owner_alive(plan["labels"]):
-        _restart_attached(engine, plan["keep"], plan["labels"].get(RUN, ""))
+        _restart_attached(engine, plan["keep"], plan["labels"])
         if RELAY in plan["command"]:  # the relay's end resets connections, and a service may exit a little later because of that
             time.sleep(LATE_EXIT_S)
-            _restart_attached(engine, plan["keep"], plan["labels"].get(RUN, ""))
+            _restart_attached(engine, plan["keep"], plan["labels"])
     return code
 
 
@@ -95,20 +96,21 @@ def _wait_for_exit(engine: Engine, container: str) -> int:
         return 1
 
 
-def _restart_attached(engine: Engine, names: list[str], run: str) -> None:
+def _restart_attached(engine: Engine, names: list[str], labels: Mapping[str, str]) -> None:
     with contextlib.suppress(APIError, requests.RequestException):
-        restore_containers(engine, run, set(names) - _stopped_by_other_runs(engine, run), find_helper_image(engine))
+        restore_containers(engine, labels[RUN], set(names) - _stopped_by_other_runs(engine, labels), find_helper_image(engine))
 
 
-def _stopped_by_other_runs(engine: Engine, run: str) -> set[str]:
-    """Return the containers that other runs have killed or stopped and will restart themselves."""
+def _stopped_by_other_runs(engine: Engine, labels: Mapping[str, str]) -> set[str]:
+    """Return the containers that other runs have killed or stopped and will restart themselves. `labels` are those of this run."""
     from splitbrain.harness.clusters.docker.leftovers import attached_by_other_runs
 
-    result = run_once(engine, ["python3", "-I", AGENT, "down", run], run_labels(run, 0, "once"))
     try:
+        # The container keeps the dead owner, or `heal` would take the run for a live one. So a `heal` may remove it.
+        result = run_once(engine, ["python3", "-I", AGENT, "down", labels[RUN]], {**labels, ROLE: "once"})
         return {name for names in json.loads(result.out).values() for name in names}
-    except ValueError:  # unknown: then assume every container to which another run is attached
-        return attached_by_other_runs(engine, run)
+    except (ValueError, APIError):  # unknown: then assume every container to which another run is attached
+        return attached_by_other_runs(engine, labels[RUN])
 
 
 if __name__ == "__main__":

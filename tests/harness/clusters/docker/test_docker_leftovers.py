@@ -4,7 +4,10 @@ import contextlib
 import json
 import os
 
+from docker.errors import NotFound
+
 from splitbrain.harness.clusters.docker import leftovers as docker_leftovers
+from splitbrain.harness.clusters.docker import pipe
 from splitbrain.harness.clusters.docker import volumes as docker_volumes
 from splitbrain.harness.clusters.docker.engine import ATTACHED, RUN, STARTED, run_labels
 from splitbrain.harness.clusters.docker.helper import HelperResult
@@ -86,3 +89,19 @@ def test_engine_error_during_heal_counts_as_a_failure(monkeypatch):
     monkeypatch.setattr(docker_leftovers, "_heal", removing)
     assert docker_leftovers.heal(False, said.append) == (0, 1)
     assert said == ["error: docker: looking for leftovers: 409\nhint: run `splitbrain heal` again", "closed"]
+
+
+def test_the_pipe_of_a_killed_run_does_not_make_it_look_alive_and_survives_a_heal(monkeypatch):
+    dead = {**run_labels("dddddd", os.getpid(), "helper"), STARTED: "0"}
+    living, restarted = [], []
+
+    def run_once(engine, command, labels):
+        living.extend(docker_leftovers._find_living({"dddddd": [dead, labels]}))
+        raise NotFound("a heal has removed the container")
+
+    monkeypatch.setattr(pipe, "run_once", run_once)
+    monkeypatch.setattr(pipe, "find_helper_image", lambda engine: "helper")
+    monkeypatch.setattr(pipe, "restore_containers", lambda engine, run, names, image: restarted.append((run, names)))
+    monkeypatch.setattr(docker_leftovers, "list_objects_by_run", lambda engine: {"dddddd": [dead]})
+    pipe._restart_attached(None, ["db-1"], dead)
+    assert (living, restarted) == ([], [("dddddd", {"db-1"})])

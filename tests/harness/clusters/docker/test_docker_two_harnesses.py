@@ -10,7 +10,7 @@ import pytest_asyncio
 
 from splitbrain.harness.clusters.docker import pipe
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.images import BASE
 from splitbrain.harness.core.protocols.cluster import Attach
 from testkit.harness.docker_clusters import docker_unavailable_reason, make_cluster
@@ -54,12 +54,13 @@ async def test_a_heal_starts_no_node_that_another_harness_holds_down(two):
     assert healed["healed"] and not (await two[1].status("n1")).running
     assert (await other.kill("1", ["n1"]))["nodes"]["n1"]["was_up"] is False
     container = two[0].container("n1")
-    assert pipe._stopped_by_other_runs(Engine(), "nobody") == {container} == pipe._stopped_by_other_runs(Engine(), two[0].run_id)
+    stranger, own = (run_labels(run, 0, "helper") for run in ("nobody", two[0].run_id))
+    assert pipe._stopped_by_other_runs(Engine(), stranger) == {container} == pipe._stopped_by_other_runs(Engine(), own)
     figures = await one.undo("1")
     assert figures["in_place"] and figures["exercised"] and two[1].run_id in figures["nodes"]["n1"]["note"], figures
     assert not (await two[0].status("n1")).running
     assert (await other.undo("1"))["in_place"] and (await two[0].status("n1")).running
-    assert pipe._stopped_by_other_runs(Engine(), "nobody") == set()
+    assert pipe._stopped_by_other_runs(Engine(), stranger) == set()
 
 
 async def test_heal_reports_faults_of_another_harness(two):
