@@ -248,11 +248,9 @@ class _Dating:
             if candidates and anchor.acknowledged < (restart := restarts.get(candidates[0].fault.invoked, inf)):
                 members = [write for write in members if write.acknowledged < restart]
             may_need_no_fault = is_series and not self._needs_fault(members, candidates)
-            candidates += [each for each in suspects if _may_have_erased(each, members) and each not in candidates]
-            candidates += [each for each in _list_since_first_miss(suspects, members) if each not in candidates]
-            successors = self._list_successors(members, members[0].acknowledged) if began_with else []
             listed = _collect_ids(candidates)
-            candidates += [each for each in (*predecessors, *successors) if each.fault.invoked not in listed]
+            others = {each.fault.invoked: each for each in (*self._list_uncleared(suspects, members), *predecessors)}
+            candidates += [each for injection, each in others.items() if injection not in listed]
             group = _Group(anchor, members, tuple(each.fault.invoked for each in candidates), may_need_no_fault)
             if is_series and not self.has_loss_limit:  # a limit must hold even if the last crash lost them all
                 yield from self._divide_among_crashes(group, candidates)
@@ -260,6 +258,12 @@ class _Dating:
                 yield group
             taken = set(map(id, members))
             writes = [write for write in writes if id(write) not in taken]
+
+    def _list_uncleared(self, suspects: Sequence[Suspect], writes: Sequence[Dated]) -> list[Suspect]:
+        """Return the faults amid these writes that may have lost some of them, even if they lie outside the anchor's window."""
+        crashes = [each for each in suspects if _may_have_erased(each, writes)]
+        failovers = [each for each in self._list_successors(writes, writes[0].acknowledged) if not _is_cleared(each, writes)]
+        return [*crashes, *_list_since_first_miss(suspects, writes), *failovers]
 
     def _choose_anchor(self, writes: Sequence[Dated]) -> Dated:
         return min(writes, key=lambda write: (self._count_injections(write.missed), -write.well))
@@ -333,7 +337,12 @@ def _may_have_erased(suspect: Suspect, writes: Sequence[Dated]) -> bool:
     """Return whether a fault took all nodes down amid these writes, and no read showed an earlier one afterwards."""
     if not suspect.took_all_down or not writes[0].acknowledged < suspect.fault.start < writes[-1].acknowledged:
         return False
-    return all(write.well <= suspect.until for write in writes if write.acknowledged < suspect.fault.start)
+    return not _is_cleared(suspect, writes)
+
+
+def _is_cleared(suspect: Suspect, writes: Sequence[Dated]) -> bool:
+    """Return whether a read showed one of the writes from before a fault when that could no longer act."""
+    return any(write.well > suspect.until for write in writes if write.acknowledged < suspect.fault.start)
 
 
 def _list_since_first_miss(suspects: Iterable[Suspect], writes: Sequence[Dated]) -> list[Suspect]:
