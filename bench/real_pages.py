@@ -101,7 +101,8 @@ def format_real_controls() -> Iterator[str]:
         yield NO_ROWS
         return
     unexpected = dict.fromkeys(row["name"] for row in rows if row["outcome"] != VALID)
-    yield f"{_summarize_controls(rows)} Not always VALID: {format_names(unexpected)}."
+    exceptions = f" Not always VALID: {format_names(unexpected)}." if unexpected else ""
+    yield _summarize_controls(rows) + exceptions
     yield from format_source("./dev bench real --parts controls", "real", rows)
 
 
