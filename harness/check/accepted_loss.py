@@ -148,6 +148,7 @@ def _measure_others_share(loss: FaultLoss, rows: Sequence[FaultCost]) -> float:
         return 0.0
     limits_s = {injection: row.max_loss_s or 0.0 for row in rows for injection in row.ops}
     share_s = 0.0
+    # A fault can take only writes from its own start on. So add up the limits from the latest fault back, and cap the sum at each start.
     for other in reversed(loss.candidates):
         start_s = other.time / 1e9
         is_separate = abs(start_s - loss.injection.time / 1e9) > MAX_PAUSE_S  # faults that begin together cause one failover

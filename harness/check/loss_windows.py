@@ -7,6 +7,9 @@ each loss include the fault that destroyed at least one of its writes.
 
 Example: all writes up to 20 s are lost. A sample shows one of them at 18 s, and misses it at 23 s. A kill at 20 s is then the only
 candidate, for all of them, although most were acknowledged during earlier partitions and read only at the end.
+
+Failovers in a row can lose writes without a pause. Their series is divided at the later failover, unless a loss is accepted. A failover
+amid a series stays a candidate until a read clears it.
 """
 
 from __future__ import annotations
@@ -227,7 +230,11 @@ class _Dating:
     def _group(
         self, writes: list[Dated], began_with: Sequence[Suspect], predecessors: Sequence[Suspect], is_series: bool
     ) -> Iterator[_Group]:
-        """Divide writes, which are in order of acknowledgement, among anchors. The losses of `predecessors` may have gone on into them."""
+        """Divide writes, which are in order of acknowledgement, among anchors.
+
+        `began_with` are the faults with which these writes began to be lost. `predecessors` are those with which earlier parts of the
+        same series began; their losses may have gone on into this part.
+        """
         nodes, last = self._list_nodes(writes), writes[-1].acknowledged
         at_onset = _collect_ids(began_with)
         # A fault still acts while the losses that began with it go on, as when nobody tells a primary that it was replaced.

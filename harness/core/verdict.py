@@ -138,7 +138,7 @@ class Loss(msgspec.Struct, omit_defaults=True):
 
     acknowledged_s  when the first and the last of them were acknowledged
     between_s       if all disappeared at one moment, it lies between these times; at the second they are missing.
-                    If some were acknowledged after that, it holds only for earlier ones
+                    Items that were acknowledged after the second time disappeared later
     by              node -> how many of them it acknowledged
     ops             the positions of these four moments
     seen            whether a read showed all of them at the start of `between_s`; otherwise each existed at least when acknowledged
