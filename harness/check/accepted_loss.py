@@ -16,9 +16,12 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.budget import Job, run_jobs
 from splitbrain.harness.check.case import AVAILABILITY, Case, CheckRequest
+from splitbrain.harness.check.causes import read_run_faults
 from splitbrain.harness.check.fault_costs import FaultLoss, add_losses
+from splitbrain.harness.check.loss_division import MAX_PAUSE_S, Stretch, list_stretches
 from splitbrain.harness.check.loss_windows import has_loss_limit
 from splitbrain.harness.check.protocol import CheckContext, Checker
+from splitbrain.harness.check.windows import Suspect, list_suspects
 from splitbrain.harness.check.write_account import may_hide_loss
 from splitbrain.harness.core.durations import parse_limit
 from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, FaultCost
@@ -30,7 +33,6 @@ from splitbrain.harness.history.history import History
 UNDECIDED = "loss-undecided"
 WORKLOAD_HINT = "use --workload set, write-once, list-append, ack-queue or log"
 MIN_SURVIVING_NS = 500_000_000  # a loss has a known length if the writes of this much time before and after it survived
-MAX_PAUSE_S = 1.0  # lost writes that are this close to each other may be one loss
 UNDIVIDED = Reason(
     UNDECIDED,
     "writes were lost from one fault into the next, and exceed the accepted loss if one of them lost all",
@@ -94,9 +96,10 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
         return _reject(verdict, "only a fault may lose writes") if losses else verdict
     fault_losses = add_losses(rows, losses, case.history)
     losing = [row for row in rows if row.lost]
-    divisible = [row for row in losing if row.lost_too_much and _may_be_several_losses(row, rows, fault_losses)]
-    if objection := next(filter(None, (_explain_excess(row) for row in losing if row not in divisible)), ""):
-        return _reject(verdict, objection)
+    stretches = list_stretches(fault_losses, rows, _list_suspects(case))
+    excessive = [stretch for stretch in stretches if any(map(_is_excessive, stretch.losses))]
+    if undeniable := [loss for stretch in excessive if not stretch.may_fit() for loss in stretch.losses if _is_excessive(loss)]:
+        return _reject(verdict, _explain_excess(undeniable[0].row))
     rest = _check_without_losses(case, checker, rows)
     if rest.valid is False and not losing:
         return verdict
@@ -105,9 +108,8 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
         example = next((anomaly.message for anomaly in rest.anomalies if anomaly.type in types), "")
         return _reject(verdict, f"that loss is accepted, but it does not explain {_count_types(rest, types)}", example)
     statement = _state_loss(losing, len(fault_losses))
-    doubt = doubt_count(verdict) or _doubt_limits(case, fault_losses) or _doubt_age(case, losing, losses) or _doubt_length(case, losses)
-    if divisible:
-        doubt = UNDIVIDED
+    doubt = UNDIVIDED if excessive else doubt_count(verdict) or _doubt_limits(case, stretches)
+    doubt = doubt or _doubt_age(case, losing, losses) or _doubt_length(case, losses)
     if doubt:
         return Verdict("unknown", reasons=[doubt], facts=verdict.facts, at_end=verdict.at_end)
     accepted = replace(verdict, valid=rest.valid, broken=[], anomalies=[replace(each, allowed=True) for each in verdict.anomalies])
@@ -120,42 +122,22 @@ def _count_types(verdict: Verdict, types: Sequence[str]) -> str:
     return ", ".join(f"{type_} ×{verdict.counts.get(type_, 1):,}" for type_ in types)
 
 
+def _list_suspects(case: Case) -> list[Suspect]:
+    if not case.context.is_run:
+        return []
+    return list_suspects(read_run_faults(case.history, case.context.events, case.context.nodes), case.context.events)
+
+
+def _is_excessive(loss: FaultLoss) -> bool:
+    """Return whether a loss is over the limit of its likeliest cause."""
+    return loss.exceeds(loss.row.max_loss_s or 0.0)
+
+
 def _explain_excess(row: FaultCost) -> str:
-    """Return why a row's loss is not accepted, or ""."""
+    """Return why a row's loss is not accepted."""
     if row.max_loss_s is None:
         return f"no loss is accepted when {row.occasion}"
-    if row.lost_too_much:
-        return f"{row.loss_s:.1f} s of writes is over the accepted loss of {row.max_loss_s:g} s"
-    return ""
-
-
-def _may_be_several_losses(row: FaultCost, rows: Sequence[FaultCost], losses: Sequence[FaultLoss]) -> bool:
-    """Return whether a row is within its limit if other faults, which no read clears, each lost a part that is within theirs."""
-    earlier_outages = [other for other in rows if other.maybe_lost and other.from_s < row.from_s and other.writes and other.writes.down_s]
-    for loss in (loss for loss in losses if loss.row is row):
-        rest = loss
-        for other in earlier_outages:  # each may have lost the writes before it
-            if rest.first_s < other.from_s < rest.last_s and loss.uptime.measure(rest.first_s, other.from_s) <= (other.max_loss_s or -1):
-                rest = rest._replace(first_s=other.from_s)
-        if rest.exceeds((row.max_loss_s or 0.0) + _measure_others_share(rest, rows)):
-            return False
-    return True
-
-
-def _measure_others_share(loss: FaultLoss, rows: Sequence[FaultCost]) -> float:
-    """Return how many seconds of a loss the other candidates that began with it or amid it may have taken, each within its limit."""
-    if loss.injection is None:
-        return 0.0
-    limits_s = {injection: row.max_loss_s or 0.0 for row in rows for injection in row.ops}
-    share_s = 0.0
-    # A fault can take only writes from its own start on. So add up the limits from the latest fault back, and cap the sum at each start.
-    for other in reversed(loss.candidates):
-        start_s = other.time / 1e9
-        is_separate = abs(start_s - loss.injection.time / 1e9) > MAX_PAUSE_S  # faults that begin together cause one failover
-        if is_separate and start_s > loss.first_s - MAX_PAUSE_S:
-            since_s = loss.uptime.measure(max(loss.first_s, start_s), loss.last_s)
-            share_s = min(since_s, share_s + limits_s.get(other.index, 0.0))
-    return share_s
+    return f"{row.loss_s:.1f} s of writes is over the accepted loss of {row.max_loss_s:g} s"
 
 
 def doubt_count(verdict: Verdict) -> Reason | None:
@@ -166,16 +148,16 @@ def doubt_count(verdict: Verdict) -> Reason | None:
     return None
 
 
-def _doubt_limits(case: Case, losses: Sequence[FaultLoss]) -> Reason | None:
+def _doubt_limits(case: Case, stretches: Sequence[Stretch]) -> Reason | None:
     """Return why losses that are within the limits of their rows may exceed that of the fault that caused them, or None."""
     failover_s = next((event.get("T", 1.0) for event in case.context.events if event["event"] == "failover"), 1.0)
     default_s = parse_limit("max_loss", case.context.max_loss, failover_s) or 0.0
-    for loss in losses:
+    for loss in (loss for stretch in stretches for loss in stretch.losses):
         if loss.injection is not None and loss.exceeds(_get_limit(loss.injection, default_s)):
             headline = f"the loss is accepted for an overlapping fault, but not for its likeliest cause, the fault {loss.injection.f}"
             hint = "give each of these lines the same max_loss, or leave time between them"
             return Reason(UNDECIDED, headline, f"that was when {loss.row.occasion}", hint)
-    if _may_be_one_loss(losses):
+    if any(stretch.may_exceed() for stretch in stretches):
         return UNDIVIDED
     return None
 
@@ -214,20 +196,6 @@ def _doubt_length(case: Case, losses: Sequence[Loss]) -> Reason | None:
         headline = "even the first writes of the load were lost, so the fault may lose more than is accepted"
         return Reason(UNDECIDED, headline, hint="let the load run for longer than the accepted loss before the first fault, with --healthy")
     return None
-
-
-def _may_be_one_loss(losses: Sequence[FaultLoss]) -> bool:
-    """Return whether the losses of several faults adjoin, and are too long together. How they are divided is then only a guess."""
-    since_s = until_s = -inf
-    limit_s = 0.0
-    for loss in sorted(losses, key=lambda loss: loss.first_s):
-        if loss.first_s > until_s + MAX_PAUSE_S:
-            since_s, limit_s = loss.first_s, 0.0
-        until_s = max(until_s, loss.last_s)
-        limit_s = max(limit_s, loss.row.max_loss_s or 0.0)
-        if loss.uptime.measure(since_s, until_s) > limit_s:
-            return True
-    return False
 
 
 def _check_without_losses(case: Case, checker: Checker, rows: Sequence[FaultCost]) -> Verdict:

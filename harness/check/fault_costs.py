@@ -43,7 +43,7 @@ class Uptime:
 class FaultLoss(NamedTuple):
     """The lost writes whose likeliest cause is one fault of a row, and when the first and the last were acknowledged.
 
-    `candidates` are the injections of all faults that may have lost some of them.
+    `candidates` are the injections of all faults that may have lost some of them. `parts` are the checker's groups of these writes.
     """
 
     row: FaultCost
@@ -52,18 +52,28 @@ class FaultLoss(NamedTuple):
     last_s: float
     uptime: Uptime
     candidates: Sequence[Op]
+    parts: Sequence[Loss]
+
+    @property
+    def fault_s(self) -> float:
+        """When the fault began; in a rolling restart, when this row's turn began."""
+        return max(self.row.from_s, self.injection.time / 1e9 if self.injection else 0.0)
 
     @property
     def length_s(self) -> float:
         """The seconds of writes that were lost."""
-        fault_s = max(self.row.from_s, self.injection.time / 1e9 if self.injection else 0.0)
-        # Who accepts losing the last 5 s of writes does not accept losing one write that is a minute old.
-        is_old = self.uptime.measure(self.last_s, fault_s) > MAX_LAST_WRITE_AGE_S
-        return self.uptime.measure(self.first_s, fault_s if is_old else self.last_s)
+        return measure_loss(*(self.uptime.measure(0, time_s) for time_s in (self.first_s, self.last_s, self.fault_s)))
 
     def exceeds(self, limit_s: float) -> bool:
         """Return whether it is over a limit. A single write takes no time, but exceeds a limit of 0."""
         return self.length_s > limit_s or limit_s == 0
+
+
+def measure_loss(first_s: float, last_s: float, fault_s: float) -> float:
+    """Return the length of a loss, from the times of its first write, its last write and its fault. These exclude outages."""
+    # Who accepts losing the last 5 s of writes does not accept losing one write that is a minute old.
+    is_old = fault_s - last_s > MAX_LAST_WRITE_AGE_S
+    return round((fault_s if is_old else last_s) - first_s, 3)
 
 
 def add_fault_costs(case: Case, results: Results) -> None:
@@ -140,16 +150,15 @@ def add_losses(rows: list[FaultCost], losses: Sequence[Loss], history: History) 
 
 def _divide_among_faults(row: FaultCost, losses: Sequence[Loss], history: History, uptime: Uptime) -> list[FaultLoss]:
     """Divide a row's losses. One long fault, such as slow links, may join several failovers in a row."""
-    times: dict[int | None, list[float]] = defaultdict(list)
-    candidates: dict[int | None, set[int]] = defaultdict(set)
+    by_likeliest: dict[int | None, list[Loss]] = defaultdict(list)
     for loss in losses:
-        likeliest = next((injection for injection in loss.candidates or () if injection in row.ops), None)
-        times[likeliest] += loss.acknowledged_s
-        candidates[likeliest].update(loss.candidates or ())
+        by_likeliest[next((injection for injection in loss.candidates or () if injection in row.ops), None)].append(loss)
     divided = []
-    for index, own in times.items():
+    for index, parts in by_likeliest.items():
         injection = None if index is None else history.ops[index]
-        divided.append(FaultLoss(row, injection, min(own), max(own), uptime, [history.ops[each] for each in sorted(candidates[index])]))
+        times = [time_s for part in parts for time_s in part.acknowledged_s]
+        candidates = sorted({each for part in parts for each in part.candidates or ()})
+        divided.append(FaultLoss(row, injection, min(times), max(times), uptime, [history.ops[each] for each in candidates], parts))
     return divided
 
 

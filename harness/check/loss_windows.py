@@ -9,7 +9,7 @@ Example: all writes up to 20 s are lost. A sample shows one of them at 18 s, and
 candidate, for all of them, although most were acknowledged during earlier partitions and read only at the end.
 
 Failovers in a row can lose writes without a pause. Their series is divided at the later failover, unless a loss is accepted. A failover
-amid a series stays a candidate until a read clears it.
+during a series stays a candidate for all its later writes until a read clears it, since nobody may tell a primary that it was replaced.
 """
 
 from __future__ import annotations
@@ -204,7 +204,7 @@ class _Dating:
     def _group_series(self, series: list[Dated]) -> Iterator[_Group]:
         """Group a series. If it outlasts the faults with which it began, a later fault on the primary begins a series of its own."""
         at_onset = self._list_at_onset(series)
-        predecessors: list[Suspect] = []
+        failovers = self._list_failovers(series)
         while at_onset and not self.has_loss_limit:  # a limit must hold even if the first fault lost them all
             # These faults have likely done their harm once their nodes are back and a read has missed a write.
             done = max(min(write.missed for write in series), *(each.until for each in at_onset))
@@ -213,10 +213,16 @@ class _Dating:
                 break
             boundary = max(done, min(each.fault.start for each in successors))
             count = bisect_right(series, boundary, key=lambda write: write.acknowledged)
-            yield from self._group(series[:count], at_onset, predecessors, is_series=True)
-            predecessors += at_onset
+            yield from self._group(series[:count], at_onset, failovers, is_series=True)
             series, at_onset = series[count:], [each for each in successors if each.fault.start <= boundary]
-        yield from self._group(series, at_onset, predecessors, is_series=True)
+        yield from self._group(series, at_onset, failovers, is_series=True)
+
+    def _list_failovers(self, series: Sequence[Dated]) -> list[Suspect]:
+        """Return the faults that interrupted the acknowledging nodes during a series, and that no read clears; the latest first."""
+        first, last = series[0].acknowledged, series[-1].acknowledged
+        nodes = self._list_nodes(series)
+        during = [each for each in self.suspects if each.can_act(first - IN_FLIGHT_NS, last + IN_FLIGHT_NS) and each.interrupts(nodes)]
+        return [each for each in reversed(during) if not each.took_all_down and not _is_failover_cleared(each, series)]
 
     def _list_successors(self, series: Sequence[Dated], since: float) -> list[Suspect]:
         """Return the faults that interrupted the acknowledging nodes amid a series, and could act between a time and its end."""
@@ -227,13 +233,10 @@ class _Dating:
         nodes = self._list_nodes(series)
         return [each for each in self.suspects if each.fault.start > first and each.can_act(since, last) and each.interrupts(nodes)]
 
-    def _group(
-        self, writes: list[Dated], began_with: Sequence[Suspect], predecessors: Sequence[Suspect], is_series: bool
-    ) -> Iterator[_Group]:
+    def _group(self, writes: list[Dated], began_with: Sequence[Suspect], failovers: Sequence[Suspect], is_series: bool) -> Iterator[_Group]:
         """Divide writes, which are in order of acknowledgement, among anchors.
 
-        `began_with` are the faults with which these writes began to be lost. `predecessors` are those with which earlier parts of the
-        same series began; their losses may have gone on into this part.
+        `began_with` are the faults with which these writes began to be lost. `failovers` are those of the whole series.
         """
         nodes, last = self._list_nodes(writes), writes[-1].acknowledged
         at_onset = _collect_ids(began_with)
@@ -254,9 +257,10 @@ class _Dating:
             members = [write for write in writes if write is anchor or write.well <= anchor.well or write.shown <= until]
             if candidates and anchor.acknowledged < (restart := restarts.get(candidates[0].fault.invoked, inf)):
                 members = [write for write in members if write.acknowledged < restart]
-            may_need_no_fault = is_series and not self._needs_fault(members, candidates)
+            begun = [each for each in failovers if each.fault.start <= members[-1].acknowledged + IN_FLIGHT_NS]
+            may_need_no_fault = is_series and not self._needs_fault(members, [*candidates, *begun])
             listed = _collect_ids(candidates)
-            others = {each.fault.invoked: each for each in (*self._list_uncleared(suspects, members), *predecessors)}
+            others = {each.fault.invoked: each for each in (*self._list_uncleared(suspects, members), *begun)}
             candidates += [each for injection, each in others.items() if injection not in listed]
             group = _Group(anchor, members, tuple(each.fault.invoked for each in candidates), may_need_no_fault)
             if is_series and not self.has_loss_limit:  # a limit must hold even if the last crash lost them all
@@ -350,6 +354,17 @@ def _may_have_erased(suspect: Suspect, writes: Sequence[Dated]) -> bool:
 def _is_cleared(suspect: Suspect, writes: Sequence[Dated]) -> bool:
     """Return whether a read showed one of the writes from before a fault when that could no longer act."""
     return any(write.well > suspect.until for write in writes if write.acknowledged < suspect.fault.start)
+
+
+def _is_failover_cleared(suspect: Suspect, series: Sequence[Dated]) -> bool:
+    """Return whether a write from a fault's time was shown later, and not by a deposed primary alone."""
+    exposed = [write for write in series if write.acknowledged < suspect.until]
+    if any(write.well > max(suspect.until, series[-1].acknowledged) for write in exposed):  # no deposed primary served any longer
+        return True
+    # A sample that follows a miss may show only what a later fault lost.
+    first_miss = min(write.missed for write in series)
+    on_all_nodes = [write.well for write in exposed if write.well == write.shown]
+    return any(suspect.until < time < first_miss - LAG_NS for time in on_all_nodes)
 
 
 def _list_since_first_miss(suspects: Iterable[Suspect], writes: Sequence[Dated]) -> list[Suspect]:

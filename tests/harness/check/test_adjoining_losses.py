@@ -101,12 +101,7 @@ def test_a_sample_that_shows_the_first_lost_write_after_the_rejoin_clears_the_fi
     assert {round(write.missed_at / 1e9) for write in find_fates(history, context.events, results.at_end).lost} == {26}
 
 
-MISCOUNTED = pytest.mark.xfail(
-    strict=True, raises=AssertionError, reason="a false INVALID: the losses after the first rejoin count for the second failover"
-)
-
-
-@pytest.mark.parametrize("missed_at", [None, pytest.param(10, marks=MISCOUNTED)])
+@pytest.mark.parametrize("missed_at", [None, 10])
 def test_the_first_failover_has_its_share_if_it_also_lost_the_writes_before_it(tmp_path, missed_at):
     run = SimulatedRun().inject("partition", 4.5, 9, rejoins={"n1": 9.5}, **isolate("n1"))
     run.emit(0, "primary-changed", primaries=["n1"]).emit(6, "primary-changed", before=["n1"], primaries=["n1", "n2"])

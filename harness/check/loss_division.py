@@ -1,0 +1,141 @@
+"""Tells what a limit can decide if writes were lost from one fault into the next.
+
+The table of costs counts each loss for its likeliest cause, but reads seldom show where one fault's losses end and the next one's begin.
+So a *stretch* of adjoining losses is surely over the limits only if no division among its faults fits, and surely within them only if
+each failover's limit would cover all of it.
+
+Example: failovers at 3 s and 13 s lose all writes from 3 to 24 s. A limit of 10 s is exceeded, and one of 21 s is kept. A limit in between
+is undecided. The times of a `Stretch` count only the seconds in which writes were served (`Uptime`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from splitbrain.harness.check.causes import get_effect
+from splitbrain.harness.check.fault_costs import FaultLoss, measure_loss
+from splitbrain.harness.check.windows import Suspect
+from splitbrain.harness.core.fault_costs import FaultCost
+
+MAX_PAUSE_S = 1.0  # lost writes that are this close to each other may be one loss, and faults that are this close cause one failover
+Span = tuple[float, float]
+
+
+class Culprit(NamedTuple):
+    """A fault that may have lost a part of a stretch. Only one that `is_failover` can have lost writes from before its start."""
+
+    start_s: float
+    limit_s: float
+    is_failover: bool
+
+
+class Stretch(NamedTuple):
+    """Losses that adjoin, the `spans` in which their writes were acknowledged, and their possible culprits in order of time."""
+
+    losses: list[FaultLoss]
+    spans: list[Span]
+    culprits: list[Culprit]
+
+    def may_fit(self) -> bool:
+        """Return whether the lost writes can be divided among the culprits in turn, so that each stays within its limit."""
+        remaining, unused = self.spans, list(self.culprits)
+        # A culprit that can take a write can take any later one too. So let the earliest one that can do so take as much as it may.
+        while remaining:
+            culprit = next((each for each in unused if _can_take_first(each, remaining)), None)
+            if culprit is None:
+                return False
+            unused.remove(culprit)
+            end_s = round(remaining[0][0] + culprit.limit_s, 3)
+            remaining = [(max(from_s, end_s), to_s) for from_s, to_s in remaining if to_s > end_s]
+        return True
+
+    def may_exceed(self) -> bool:
+        """Return whether a failover would be over its limit if it had lost all of the writes."""
+        length_s = round(max(to_s for _, to_s in self.spans) - self.spans[0][0], 3)
+        return any(length_s > each.limit_s or each.limit_s == 0 for each in self.culprits if each.is_failover)
+
+
+def list_stretches(losses: Sequence[FaultLoss], rows: Sequence[FaultCost], suspects: Sequence[Suspect]) -> list[Stretch]:
+    """Join the losses that adjoin, and find the faults that may have a share in them."""
+    by_injection = {suspect.fault.invoked: suspect for suspect in suspects}
+    stretches = []
+    for adjoining in _join_adjoining(losses):
+        uptime = adjoining[0].uptime
+        spans = sorted((uptime.measure(0, from_s), uptime.measure(0, to_s)) for loss in adjoining for from_s, to_s in _list_spans(loss))
+        likeliest = [Culprit(loss.fault_s, loss.row.max_loss_s or 0.0, is_failover=True) for loss in adjoining if loss.injection]
+        culprits = _merge_simultaneous([*likeliest, *_list_other_culprits(adjoining, rows, by_injection)])
+        stretches.append(Stretch(adjoining, spans, [each._replace(start_s=uptime.measure(0, each.start_s)) for each in culprits]))
+    return stretches
+
+
+def _join_adjoining(losses: Sequence[FaultLoss]) -> list[list[FaultLoss]]:
+    joined: list[list[FaultLoss]] = []
+    for loss in sorted(losses, key=lambda loss: loss.first_s):
+        if not joined or not any(_adjoins(earlier, loss) for earlier in reversed(joined[-1])):
+            joined.append([])
+        joined[-1].append(loss)
+    return joined
+
+
+def _adjoins(earlier: FaultLoss, later: FaultLoss) -> bool:
+    """Return whether two losses may be one. An outage between them separates them only if no fault is a candidate for both."""
+    if later.first_s - earlier.last_s <= MAX_PAUSE_S:
+        return True
+    shared = {each.index for each in earlier.candidates} & {each.index for each in later.candidates}
+    return bool(shared) and later.uptime.measure(earlier.last_s, later.first_s) <= MAX_PAUSE_S
+
+
+def _list_spans(loss: FaultLoss) -> Iterator[Span]:
+    for part in loss.parts:
+        yield from [(burst.from_s, burst.to_s) for burst in part.bursts] or [part.acknowledged_s]
+
+
+def _list_other_culprits(losses: Sequence[FaultLoss], rows: Sequence[FaultCost], suspects: Mapping[int, Suspect]) -> Iterator[Culprit]:
+    """Yield the candidates that are the likeliest cause of none of these losses, but began with them or amid them."""
+    uptime = losses[0].uptime
+    first_s, last_s = losses[0].first_s, max(loss.last_s for loss in losses)
+    nodes = {node for loss in losses for part in loss.parts for node in part.by}
+    row_of = {injection: row for row in rows for injection in row.ops}
+    likeliest = {loss.injection.index for loss in losses if loss.injection}
+    for injection in {each.index for loss in losses for each in loss.candidates} - likeliest:
+        suspect, row = suspects.get(injection), row_of.get(injection)
+        if suspect is None or row is None:
+            continue
+        start_s, is_failover = suspect.fault.start / 1e9, _is_failover(suspect, row, nodes)
+        latest_onset_s = suspect.until / 1e9 if is_failover else start_s  # a failover may begin to lose writes until its nodes are back
+        if uptime.measure(latest_onset_s, first_s) < MAX_PAUSE_S and uptime.measure(last_s, start_s) < MAX_PAUSE_S:
+            yield Culprit(start_s, row.max_loss_s or 0.0, is_failover)
+
+
+def _is_failover(suspect: Suspect, row: FaultCost, nodes: Collection[str]) -> bool:
+    """Return whether a fault stopped or cut off the primary, or was seen to have such an effect."""
+    if suspect.interrupts(nodes) and get_effect(suspect.fault) != "command":  # the user's command may only take a backup
+        return True
+    if row.lost:  # the likeliest cause is in the same row, and explains what was seen
+        return False
+    return bool(row.new_primary) or (row.writes is not None and row.writes.down_s > 0)
+
+
+def _merge_simultaneous(culprits: Sequence[Culprit]) -> list[Culprit]:
+    """Count the faults that begin together as one, with the largest of their limits."""
+    merged: list[Culprit] = []
+    for culprit in sorted(culprits):
+        if merged and culprit.start_s - merged[-1].start_s <= MAX_PAUSE_S:
+            earlier = merged.pop()
+            culprit = Culprit(earlier.start_s, max(earlier.limit_s, culprit.limit_s), earlier.is_failover or culprit.is_failover)
+        merged.append(culprit)
+    return merged
+
+
+def _can_take_first(culprit: Culprit, spans: Sequence[Span]) -> bool:
+    """Return whether a culprit stays within its limit if it lost the first of these writes."""
+    first_s = spans[0][0]
+    if culprit.limit_s == 0:
+        return False
+    if not culprit.is_failover:
+        return first_s >= culprit.start_s - MAX_PAUSE_S
+    end_s = first_s + culprit.limit_s
+    # It cannot stop amid a span before its own start: the writes that follow would have been as exposed to it.
+    last_s = max(min(to_s, max(end_s, culprit.start_s)) for from_s, to_s in spans if from_s <= end_s)
+    return measure_loss(first_s, last_s, culprit.start_s) <= round(culprit.limit_s, 3)

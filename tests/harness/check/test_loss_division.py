@@ -1,0 +1,65 @@
+"""Failovers in a row, whose true losses are known, never get a wrong verdict under a limit on lost writes."""
+
+from random import Random
+
+import pytest
+
+import splitbrain as sb
+from splitbrain.harness.check.loss_division import Culprit, Stretch
+from testkit.checkers.histories_failovers import Failover, draw_failovers, simulate_failovers
+
+MARGIN_S = 0.5  # the load is too sparse to show a loss's length more exactly
+
+
+def check(folder, failovers, is_sampled, limits_s):
+    return sb.check(simulate_failovers(failovers, is_sampled, limits_s).store(folder / "run")).results
+
+
+def draw(seed):
+    rng = Random(seed)
+    return draw_failovers(rng), rng.random() < 0.7
+
+
+@pytest.mark.parametrize("seed", [0, 2, 6, 9, 12, 17, 29, 34, 45, 53, 64])
+def test_losses_within_their_limits_are_not_invalid(tmp_path, seed):
+    failovers, is_sampled = draw(seed)
+    assert check(tmp_path, failovers, is_sampled, [each.loss_s + MARGIN_S for each in failovers]).valid is not False
+
+
+@pytest.mark.parametrize("seed", [37, 122, 133, 134])
+def test_a_loss_over_its_limit_does_not_borrow_that_of_another_failover(tmp_path, seed):
+    failovers, is_sampled = draw(seed)
+    for position, culprit in enumerate(failovers):
+        limits_s = [each.loss_s - 2 * MARGIN_S if each is culprit else 60 for each in failovers]
+        assert check(tmp_path / str(position), failovers, is_sampled, limits_s).valid is not True
+
+
+@pytest.mark.parametrize("is_sampled", [False, True])
+@pytest.mark.parametrize(("limit_s", "valid"), [(11, True), (9, False)])
+def test_a_failover_answers_for_losses_that_begin_after_it_and_outlast_the_rejoin(tmp_path, is_sampled, limit_s, valid):
+    results = check(tmp_path, [Failover("n1", 6, 9, 9.5, lost_from_s=8, lost_to_s=18)], is_sampled, [limit_s])
+    assert results.valid is valid
+    assert [(bool(row.ops), row.lost_in_doubt) for row in results.availability if row.lost] == [(True, 0)]
+
+
+def failover(start_s, limit_s):
+    return Culprit(start_s, limit_s, is_failover=True)
+
+
+@pytest.mark.parametrize(
+    ("spans", "culprits", "may_fit"),
+    [
+        pytest.param([(3, 24)], [failover(3, 10.5), failover(13, 10.5)], True, id="equal shares"),
+        pytest.param([(3, 24)], [failover(3, 10), failover(13, 10)], False, id="too long for both"),
+        pytest.param([(3, 24)], [failover(3, 6), failover(20, 15)], True, id="a failover loses earlier writes"),
+        pytest.param([(3, 24)], [failover(3, 6), Culprit(20, 15, is_failover=False)], False, id="another fault does not"),
+        pytest.param([(3, 24)], [failover(3, 20), Culprit(20, 15, is_failover=False)], True, id="but it may lose later ones"),
+        pytest.param([(3, 4), (10, 15)], [failover(3, 5), failover(12, 5)], True, id="surviving writes take no share"),
+        pytest.param([(3, 4)], [failover(20, 5)], False, id="old writes"),
+        pytest.param([(3, 3)], [failover(3, 0)], False, id="no accepted loss"),
+        pytest.param([(3, 24)], [failover(3, 21), failover(13, 0)], True, id="a fault may have lost nothing"),
+        pytest.param([(3, 14)], [failover(5, 5.5556), failover(10, 5.5556)], True, id="limits finer than the times"),
+    ],
+)
+def test_a_stretch_fits_if_its_culprits_can_share_it(spans, culprits, may_fit):
+    assert Stretch([], spans, culprits).may_fit() is may_fit
