@@ -5,6 +5,8 @@ that only compute run in parallel with them, grouped by file so that a file's fi
 """
 
 import atexit
+import contextlib
+import functools
 import gc
 import os
 import shutil
@@ -36,6 +38,23 @@ def pytest_collection():
         return (yield)
     finally:
         gc.set_threshold(*thresholds)
+
+
+def pytest_runtest_setup(item):
+    """Provide the base image before any fixture builds on it. Without a registry, a test would else depend on an earlier one."""
+    if item.get_closest_marker("docker"):
+        _provide_base_image()
+
+
+@functools.cache
+def _provide_base_image():
+    from splitbrain.harness.clusters.docker import images
+    from splitbrain.harness.clusters.docker.engine import Engine
+    from testkit.harness.docker_clusters import docker_unavailable_reason
+
+    if not docker_unavailable_reason():
+        with contextlib.closing(Engine()) as engine:
+            images._ensure_base(engine, images.BASE, print)
 
 
 @pytest.fixture(autouse=True)
