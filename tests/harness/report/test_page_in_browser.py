@@ -19,7 +19,11 @@ pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.timing, needs_p
 RUN = "run quorum_store --quiet --workload register --nemesis partition --interval 3 --healthy 2 --time-limit 8 --seed 1"
 TIME_AXIS = "const t = Bokeh.documents[0].get_model_by_name('time'); return [t.start, t.end]"
 LINKS_HAVE_TARGETS = "return [...document.querySelectorAll('a[href^=\"#\"]')].every(each => document.getElementById(each.hash.slice(1)))"
-PICTURE_TOP = "return document.querySelector('#lead .sb-picture').getBoundingClientRect().top + scrollY"
+# The table of costs comes first, and grows with the number of faults. Nothing else may push the finding's picture down.
+PICTURE_TOP_WITHOUT_COSTS = """
+const costsHeight = document.getElementById("costs")?.offsetHeight ?? 0;
+return document.querySelector("#lead .sb-picture").getBoundingClientRect().top + scrollY - costsHeight;
+"""
 LOCATE = """
 const [name, lane, share] = arguments, view = Bokeh.index.find_one(Bokeh.documents[0].get_model_by_name(name));
 view.el.scrollIntoView({block: "center"});
@@ -86,7 +90,7 @@ def assert_page_works(folder, width=DESKTOP, scheme="light"):
         assert driver.execute_script("return document.documentElement.scrollWidth <= innerWidth + 1")
         assert driver.execute_script(LINKS_HAVE_TARGETS)
         if read_texts(driver, "#lead .sb-picture"):
-            assert driver.execute_script(PICTURE_TOP) < (700 if width == PHONE else 400)  # on a phone, the headline wraps
+            assert driver.execute_script(PICTURE_TOP_WITHOUT_COSTS) < (700 if width == PHONE else 400)  # on a phone, the headline wraps
         assert_screen_readers_can_navigate(driver)
         assert_plots_zoom(driver)
         assert_plots_have_tooltips(driver)
