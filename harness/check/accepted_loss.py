@@ -189,7 +189,7 @@ def _doubt_length(case: Case, losses: Sequence[Loss]) -> Reason | None:
     final_start = min((phase.start for phase in case.context.phases if phase.name == "final"), default=inf)
     is_alike = (outline.kind == outline.kind[last_lost]) & (outline.f == outline.f[last_lost]) & (outline.time < final_start)
     acknowledged_at = outline.time[is_alike]
-    if acknowledged_at.max(initial=0) - outline.time[last_lost] < MIN_SURVIVING_NS:
+    if acknowledged_at.max(initial=outline.time[last_lost]) - outline.time[last_lost] < MIN_SURVIVING_NS:
         headline = "writes were still being lost when the load ended, so the loss may exceed the accepted one"
         return Reason(UNDECIDED, headline, hint="let the load go on for longer after the last fault, with --time-limit")
     if outline.time[first_lost] - acknowledged_at.min() < MIN_SURVIVING_NS:

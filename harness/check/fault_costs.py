@@ -39,6 +39,10 @@ class Uptime:
         down_s = sum(max(0.0, min(to_s, end_s) - max(from_s, start_s)) for start_s, end_s in self._down)
         return round(max(0.0, to_s - from_s - down_s), 3)
 
+    def convert(self, time_s: float) -> float:
+        """Return a time on a clock that stands still during outages. The times of a history file may be negative."""
+        return self.measure(0, time_s) if time_s > 0 else time_s
+
 
 class FaultLoss(NamedTuple):
     """The lost writes whose likeliest cause is one fault of a row, and when the first and the last were acknowledged.
@@ -56,13 +60,13 @@ class FaultLoss(NamedTuple):
 
     @property
     def fault_s(self) -> float:
-        """When the fault began; in a rolling restart, when this row's turn began."""
-        return max(self.row.from_s, self.injection.time / 1e9 if self.injection else 0.0)
+        """When the fault began; in a rolling restart, when this row's turn began. Without a fault, when the loss began."""
+        return max(self.row.from_s, self.injection.time / 1e9) if self.injection else self.first_s
 
     @property
     def length_s(self) -> float:
         """The seconds of writes that were lost."""
-        return measure_loss(*(self.uptime.measure(0, time_s) for time_s in (self.first_s, self.last_s, self.fault_s)))
+        return measure_loss(*map(self.uptime.convert, (self.first_s, self.last_s, self.fault_s)))
 
     def exceeds(self, limit_s: float) -> bool:
         """Return whether it is over a limit. A single write takes no time, but exceeds a limit of 0."""

@@ -62,10 +62,10 @@ def list_stretches(losses: Sequence[FaultLoss], rows: Sequence[FaultCost], suspe
     stretches = []
     for adjoining in _join_adjoining(losses):
         uptime = adjoining[0].uptime
-        spans = sorted((uptime.measure(0, from_s), uptime.measure(0, to_s)) for loss in adjoining for from_s, to_s in _list_spans(loss))
+        spans = sorted((uptime.convert(from_s), uptime.convert(to_s)) for loss in adjoining for from_s, to_s in _list_spans(loss))
         likeliest = [Culprit(loss.fault_s, loss.row.max_loss_s or 0.0, is_failover=True) for loss in adjoining if loss.injection]
         culprits = _merge_simultaneous([*likeliest, *_list_other_culprits(adjoining, rows, by_injection)])
-        stretches.append(Stretch(adjoining, spans, [each._replace(start_s=uptime.measure(0, each.start_s)) for each in culprits]))
+        stretches.append(Stretch(adjoining, spans, [each._replace(start_s=uptime.convert(each.start_s)) for each in culprits]))
     return stretches
 
 

@@ -136,6 +136,16 @@ def test_the_limit_applies_to_a_plain_history(tmp_path, limit, valid):
     assert sb.check(run.ops, as_="set", max_loss=limit).results.valid is valid
 
 
+@pytest.mark.parametrize("shift_s", [-7, -100])
+@pytest.mark.parametrize(("lost", "limit", "valid"), [((5, 9), 5, True), ((5, 9), 3, False), ((26, 31), 5, "unknown")])
+def test_the_clock_of_a_plain_history_may_begin_below_zero(tmp_path, shift_s, lost, limit, valid):
+    run = simulate(lost)
+    run.store(tmp_path / "run")
+    for op in run.ops:
+        op.time += shift_s * 10**9
+    assert sb.check(run.ops, as_="set", max_loss=limit).results.valid == valid
+
+
 def test_a_limit_that_the_workload_cannot_measure_is_not_passed():
     run = SimulatedRun()
     run.add_call(1, 2, 0, "write", 1)
