@@ -96,7 +96,8 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
         return _reject(verdict, "only a fault may lose writes") if losses else verdict
     fault_losses = add_losses(rows, losses, case.history)
     losing = [row for row in rows if row.lost]
-    stretches = list_stretches(fault_losses, rows, _list_suspects(case))
+    limits_s = _read_own_limits(case, fault_losses)
+    stretches = list_stretches(fault_losses, rows, _list_suspects(case), limits_s)
     excessive = [stretch for stretch in stretches if any(map(_is_excessive, stretch.losses))]
     if undeniable := [loss for stretch in excessive if not stretch.may_fit() for loss in stretch.losses if _is_excessive(loss)]:
         return _reject(verdict, _explain_excess(undeniable[0].row))
@@ -108,7 +109,7 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
         example = next((anomaly.message for anomaly in rest.anomalies if anomaly.type in types), "")
         return _reject(verdict, f"that loss is accepted, but it does not explain {_count_types(rest, types)}", example)
     statement = _state_loss(losing, len(fault_losses))
-    doubt = UNDIVIDED if excessive else doubt_count(verdict) or _doubt_limits(case, stretches)
+    doubt = UNDIVIDED if excessive else doubt_count(verdict) or _doubt_limits(stretches, limits_s)
     doubt = doubt or _doubt_age(case, losing, losses) or _doubt_length(case, losses)
     if doubt:
         return Verdict("unknown", reasons=[doubt], facts=verdict.facts, at_end=verdict.at_end)
@@ -148,18 +149,23 @@ def doubt_count(verdict: Verdict) -> Reason | None:
     return None
 
 
-def _doubt_limits(case: Case, stretches: Sequence[Stretch]) -> Reason | None:
+def _doubt_limits(stretches: Sequence[Stretch], limits_s: Mapping[int, float]) -> Reason | None:
     """Return why losses that are within the limits of their rows may exceed that of the fault that caused them, or None."""
-    failover_s = next((event.get("T", 1.0) for event in case.context.events if event["event"] == "failover"), 1.0)
-    default_s = parse_limit("max_loss", case.context.max_loss, failover_s) or 0.0
     for loss in (loss for stretch in stretches for loss in stretch.losses):
-        if loss.injection is not None and loss.exceeds(_get_limit(loss.injection, default_s)):
+        if loss.injection is not None and loss.exceeds(limits_s[loss.injection.index]):
             headline = f"the loss is accepted for an overlapping fault, but not for its likeliest cause, the fault {loss.injection.f}"
             hint = "give each of these lines the same max_loss, or leave time between them"
             return Reason(UNDECIDED, headline, f"that was when {loss.row.occasion}", hint)
     if any(stretch.may_exceed() for stretch in stretches):
         return UNDIVIDED
     return None
+
+
+def _read_own_limits(case: Case, losses: Sequence[FaultLoss]) -> dict[int, float]:
+    """Map the injection of each candidate to the loss that its line, or else --max-loss, accepts."""
+    failover_s = next((event.get("T", 1.0) for event in case.context.events if event["event"] == "failover"), 1.0)
+    default_s = parse_limit("max_loss", case.context.max_loss, failover_s) or 0.0
+    return {injection.index: _get_limit(injection, default_s) for loss in losses for injection in loss.candidates}
 
 
 def _get_limit(injection: Op, default_s: float) -> float:

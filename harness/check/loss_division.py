@@ -10,7 +10,7 @@ is undecided. The times of a `Stretch` count only the seconds in which writes we
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.check.causes import get_effect
@@ -23,11 +23,15 @@ Span = tuple[float, float]
 
 
 class Culprit(NamedTuple):
-    """A fault that may have lost a part of a stretch. Only one that `is_failover` can have lost writes from before its start."""
+    """A fault that may have lost a part of a stretch. Only one that `is_failover` can have lost writes from before its start.
+
+    `limit_s` is the largest limit in its row of the table. `own_limit_s` is that of its own line, and counts only for a failover.
+    """
 
     start_s: float
     limit_s: float
     is_failover: bool
+    own_limit_s: float = 0.0
 
 
 class Stretch(NamedTuple):
@@ -51,20 +55,21 @@ class Stretch(NamedTuple):
         return True
 
     def may_exceed(self) -> bool:
-        """Return whether a failover would be over its limit if it had lost all of the writes."""
+        """Return whether a failover would be over its own limit if it had lost all of the writes."""
         length_s = round(max(to_s for _, to_s in self.spans) - self.spans[0][0], 3)
-        return any(length_s > each.limit_s or each.limit_s == 0 for each in self.culprits if each.is_failover)
+        return any(length_s > each.own_limit_s or each.own_limit_s == 0 for each in self.culprits if each.is_failover)
 
 
-def list_stretches(losses: Sequence[FaultLoss], rows: Sequence[FaultCost], suspects: Sequence[Suspect]) -> list[Stretch]:
-    """Join the losses that adjoin, and find the faults that may have a share in them."""
+def list_stretches(
+    losses: Sequence[FaultLoss], rows: Sequence[FaultCost], suspects: Sequence[Suspect], limits_s: Mapping[int, float]
+) -> list[Stretch]:
+    """Join the losses that adjoin, and find the faults that may have a share in them. `limits_s` has each injection's own limit."""
     by_injection = {suspect.fault.invoked: suspect for suspect in suspects}
     stretches = []
     for adjoining in _join_adjoining(losses):
         uptime = adjoining[0].uptime
         spans = sorted((uptime.convert(from_s), uptime.convert(to_s)) for loss in adjoining for from_s, to_s in _list_spans(loss))
-        likeliest = [Culprit(loss.fault_s, loss.row.max_loss_s or 0.0, is_failover=True) for loss in adjoining if loss.injection]
-        culprits = _merge_simultaneous([*likeliest, *_list_other_culprits(adjoining, rows, by_injection)])
+        culprits = _merge_simultaneous(_list_culprits(adjoining, rows, by_injection, limits_s))
         stretches.append(Stretch(adjoining, spans, [each._replace(start_s=uptime.convert(each.start_s)) for each in culprits]))
     return stretches
 
@@ -91,8 +96,13 @@ def _list_spans(loss: FaultLoss) -> Iterator[Span]:
         yield from [(burst.from_s, burst.to_s) for burst in part.bursts] or [part.acknowledged_s]
 
 
-def _list_other_culprits(losses: Sequence[FaultLoss], rows: Sequence[FaultCost], suspects: Mapping[int, Suspect]) -> Iterator[Culprit]:
-    """Yield the candidates that are the likeliest cause of none of these losses, but began with them or amid them."""
+def _list_culprits(
+    losses: Sequence[FaultLoss], rows: Sequence[FaultCost], suspects: Mapping[int, Suspect], limits_s: Mapping[int, float]
+) -> Iterator[Culprit]:
+    """Yield the likeliest causes of these losses, and the other candidates that began with them or amid them."""
+    for loss in losses:
+        if loss.injection:
+            yield Culprit(loss.fault_s, loss.row.max_loss_s or 0.0, is_failover=True, own_limit_s=limits_s[loss.injection.index])
     uptime = losses[0].uptime
     first_s, last_s = losses[0].first_s, max(loss.last_s for loss in losses)
     nodes = {node for loss in losses for part in loss.parts for node in part.by}
@@ -105,7 +115,7 @@ def _list_other_culprits(losses: Sequence[FaultLoss], rows: Sequence[FaultCost],
         start_s, is_failover = suspect.fault.start / 1e9, _is_failover(suspect, row, nodes)
         latest_onset_s = suspect.until / 1e9 if is_failover else start_s  # a failover may begin to lose writes until its nodes are back
         if uptime.measure(latest_onset_s, first_s) < MAX_PAUSE_S and uptime.measure(last_s, start_s) < MAX_PAUSE_S:
-            yield Culprit(start_s, row.max_loss_s or 0.0, is_failover)
+            yield Culprit(start_s, row.max_loss_s or 0.0, is_failover, own_limit_s=limits_s[injection] if is_failover else 0.0)
 
 
 def _is_failover(suspect: Suspect, row: FaultCost, nodes: Collection[str]) -> bool:
@@ -117,13 +127,14 @@ def _is_failover(suspect: Suspect, row: FaultCost, nodes: Collection[str]) -> bo
     return bool(row.new_primary) or (row.writes is not None and row.writes.down_s > 0)
 
 
-def _merge_simultaneous(culprits: Sequence[Culprit]) -> list[Culprit]:
+def _merge_simultaneous(culprits: Iterable[Culprit]) -> list[Culprit]:
     """Count the faults that begin together as one, with the largest of their limits."""
     merged: list[Culprit] = []
     for culprit in sorted(culprits):
         if merged and culprit.start_s - merged[-1].start_s <= MAX_PAUSE_S:
             earlier = merged.pop()
-            culprit = Culprit(earlier.start_s, max(earlier.limit_s, culprit.limit_s), earlier.is_failover or culprit.is_failover)
+            limit_s, own_limit_s = max(earlier.limit_s, culprit.limit_s), max(earlier.own_limit_s, culprit.own_limit_s)
+            culprit = Culprit(earlier.start_s, limit_s, earlier.is_failover or culprit.is_failover, own_limit_s)
         merged.append(culprit)
     return merged
 

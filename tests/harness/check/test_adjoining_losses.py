@@ -108,3 +108,19 @@ def test_the_first_failover_has_its_share_if_it_also_lost_the_writes_before_it(t
     run.inject("partition", 13, 20, rejoins={"n2": 24}, **isolate("n2"))
     results = lose_and_check(run, tmp_path, "12s", missed_at=missed_at)
     assert results.valid == "unknown" and all(row.lost or row.maybe_lost for row in results.availability)
+
+
+@pytest.mark.parametrize(("line", "valid"), [({"max_loss_s": 30}, True), ({"max_loss_s": 2}, "unknown"), ({}, "unknown")])
+@pytest.mark.parametrize("joined_by", ["outage", "delay"])
+def test_a_failover_does_not_borrow_the_limit_of_another_in_its_row(tmp_path, joined_by, line, valid):
+    run = partition_primary(max_loss_s=60).inject("partition", 13, 20, rejoins={"n2": 24}, **isolate("n2"), **line)
+    if joined_by == "delay":
+        run.inject("delay", 2.5, 26, nodes=["n3"])
+    results = lose_and_check(run, tmp_path, down=(9, 13) if joined_by == "outage" else (0, 0), missed_at=None)
+    assert (results.valid, len(results.availability)) == (valid, 1)
+
+
+@pytest.mark.parametrize(("kind", "node", "valid"), [("pause", "n2", True), ("delay", "n3", "unknown")])
+def test_a_failover_shares_the_limit_of_a_simultaneous_fault_only_if_that_may_have_caused_it(tmp_path, kind, node, valid):
+    run = partition_primary(max_loss_s=60).inject("partition", 13, 20, rejoins={"n2": 24}, **isolate("n2"), max_loss_s=2)
+    assert lose_and_check(run.inject(kind, 13.2, 15, nodes=[node], max_loss_s=60), tmp_path, missed_at=None).valid == valid
