@@ -97,7 +97,7 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
     fault_losses = add_losses(rows, losses, case.history)
     losing = [row for row in rows if row.lost]
     limits_s = _read_own_limits(case, fault_losses)
-    stretches = list_stretches(fault_losses, rows, _list_suspects(case), limits_s)
+    stretches = list_stretches(fault_losses, rows, _list_suspects(case), limits_s, _list_acknowledgement_times(case, losses))
     excessive = [stretch for stretch in stretches if any(map(_is_excessive, stretch.losses))]
     if undeniable := [loss for stretch in excessive if not stretch.may_fit() for loss in stretch.losses if _is_excessive(loss)]:
         return _reject(verdict, _explain_excess(undeniable[0].row))
@@ -127,6 +127,16 @@ def _list_suspects(case: Case) -> list[Suspect]:
     if not case.context.is_run:
         return []
     return list_suspects(read_run_faults(case.history, case.context.events, case.context.nodes), case.context.events)
+
+
+def _list_acknowledgement_times(case: Case, losses: Sequence[Loss]) -> list[float]:
+    """Return when operations of the same kinds as the lost writes were acknowledged."""
+    import numpy as np
+
+    outline = case.history.outline
+    lost = [position for loss in losses for position in loss.ops[:2]]
+    is_alike = np.isin(outline.kind, outline.kind[lost]) & np.isin(outline.f, outline.f[lost])
+    return [round(time / 1e9, 3) for time in outline.time[is_alike].tolist()]
 
 
 def _is_excessive(loss: FaultLoss) -> bool:

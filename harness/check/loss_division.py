@@ -10,7 +10,9 @@ is undecided. The times of a `Stretch` count only the seconds in which writes we
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
 from splitbrain.harness.check.causes import get_effect
@@ -19,6 +21,7 @@ from splitbrain.harness.check.windows import Suspect
 from splitbrain.harness.core.fault_costs import FaultCost
 
 MAX_PAUSE_S = 1.0  # lost writes that are this close to each other may be one loss, and faults that are this close cause one failover
+MAX_SPACING_S = 0.25  # a longer time without any acknowledgement ends a span, since no fault need answer for it
 Span = tuple[float, float]
 
 
@@ -61,14 +64,23 @@ class Stretch(NamedTuple):
 
 
 def list_stretches(
-    losses: Sequence[FaultLoss], rows: Sequence[FaultCost], suspects: Sequence[Suspect], limits_s: Mapping[int, float]
+    losses: Sequence[FaultLoss],
+    rows: Sequence[FaultCost],
+    suspects: Sequence[Suspect],
+    limits_s: Mapping[int, float],
+    acknowledged_s: Sequence[float],
 ) -> list[Stretch]:
-    """Join the losses that adjoin, and find the faults that may have a share in them. `limits_s` has each injection's own limit."""
+    """Join the losses that adjoin, and find the faults that may have a share in them.
+
+    `limits_s` has each injection's own limit, and `acknowledged_s` the times of all acknowledgements, in order.
+    """
     by_injection = {suspect.fault.invoked: suspect for suspect in suspects}
     stretches = []
     for adjoining in _join_adjoining(losses):
         uptime = adjoining[0].uptime
-        spans = sorted((uptime.convert(from_s), uptime.convert(to_s)) for loss in adjoining for from_s, to_s in _list_spans(loss))
+        bursts = (burst for loss in adjoining for burst in _list_bursts(loss))
+        busy = (span for burst in bursts for span in _split_at_pauses(burst, acknowledged_s))
+        spans = sorted((uptime.convert(from_s), uptime.convert(to_s)) for from_s, to_s in busy)
         culprits = _merge_simultaneous(_list_culprits(adjoining, rows, by_injection, limits_s))
         stretches.append(Stretch(adjoining, spans, [each._replace(start_s=uptime.convert(each.start_s)) for each in culprits]))
     return stretches
@@ -91,9 +103,19 @@ def _adjoins(earlier: FaultLoss, later: FaultLoss) -> bool:
     return bool(shared) and later.uptime.measure(earlier.last_s, later.first_s) <= MAX_PAUSE_S
 
 
-def _list_spans(loss: FaultLoss) -> Iterator[Span]:
+def _list_bursts(loss: FaultLoss) -> Iterator[Span]:
     for part in loss.parts:
         yield from [(burst.from_s, burst.to_s) for burst in part.bursts] or [part.acknowledged_s]
+
+
+def _split_at_pauses(span: Span, acknowledged_s: Sequence[float]) -> Iterator[Span]:
+    from_s, to_s = span
+    within_s = acknowledged_s[bisect_right(acknowledged_s, from_s) : bisect_left(acknowledged_s, to_s)]
+    for before_s, after_s in pairwise([from_s, *within_s, to_s]):
+        if after_s - before_s > MAX_SPACING_S:
+            yield from_s, before_s
+            from_s = after_s
+    yield from_s, to_s
 
 
 def _list_culprits(

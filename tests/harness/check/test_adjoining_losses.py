@@ -124,3 +124,10 @@ def test_a_failover_does_not_borrow_the_limit_of_another_in_its_row(tmp_path, jo
 def test_a_failover_shares_the_limit_of_a_simultaneous_fault_only_if_that_may_have_caused_it(tmp_path, kind, node, valid):
     run = partition_primary(max_loss_s=60).inject("partition", 13, 20, rejoins={"n2": 24}, **isolate("n2"), max_loss_s=2)
     assert lose_and_check(run.inject(kind, 13.2, 15, nodes=[node], max_loss_s=60), tmp_path, missed_at=None).valid == valid
+
+
+@pytest.mark.parametrize(("limit", "valid"), [("7.5s", "unknown"), ("6s", False)])
+def test_a_time_in_which_no_client_asked_takes_no_share_of_a_limit(tmp_path, limit, valid):
+    run = partition_primary().inject("partition", 13, 20, rejoins={"n2": 24}, **isolate("n2"))
+    run.add_load(lambda at, *_: LOSE if 3 <= at < 20 else None, is_idle=lambda at: 9 < at < 13)
+    assert sb.check(run.store(tmp_path / "run"), max_loss=limit).results.valid == valid
