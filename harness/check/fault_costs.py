@@ -8,6 +8,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Sequence
+from itertools import accumulate
 from typing import NamedTuple
 
 import msgspec
@@ -31,17 +32,20 @@ class Uptime:
 
     def __init__(self, rows: Sequence[FaultCost]) -> None:
         outages = [row.writes for row in rows if row.writes is not None]
-        self._down = [(outage.from_s, outage.to_s) for outage in outages if outage.down_s and not outage.keys]
-        self._down += [span for outage in outages for span in outage.others_at_s]
+        longest = [(outage.from_s, outage.to_s) for outage in outages if outage.down_s and not outage.keys]
+        self._down = sorted(longest + [span for outage in outages for span in outage.others_at_s])
+        self._totals_s = list(accumulate(to_s - from_s for from_s, to_s in self._down))
 
     def measure(self, from_s: float, to_s: float) -> float:
         """Return the seconds between two times in which writes were served."""
-        down_s = sum(max(0.0, min(to_s, end_s) - max(from_s, start_s)) for start_s, end_s in self._down)
-        return round(max(0.0, to_s - from_s - down_s), 3)
+        return round(max(0.0, self.convert(to_s) - self.convert(from_s)), 3)
 
     def convert(self, time_s: float) -> float:
-        """Return a time on a clock that stands still during outages. The times of a history file may be negative."""
-        return self.measure(0, time_s) if time_s > 0 else time_s
+        """Return a time on a clock that stands still during outages."""
+        latest = bisect_right(self._down, time_s, key=lambda span: span[0]) - 1
+        if latest < 0:
+            return round(time_s, 3)
+        return round(max(time_s, self._down[latest][1]) - self._totals_s[latest], 3)
 
 
 class FaultLoss(NamedTuple):

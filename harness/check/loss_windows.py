@@ -220,9 +220,9 @@ class _Dating:
     def _list_failovers(self, series: Sequence[Dated]) -> list[Suspect]:
         """Return the faults that interrupted the acknowledging nodes during a series, and that no read clears; the latest first."""
         first, last = series[0].acknowledged, series[-1].acknowledged
-        nodes = self._list_nodes(series)
+        nodes, shown = self._list_nodes(series), _list_firmly_shown(series)
         during = [each for each in self.suspects if each.can_act(first - IN_FLIGHT_NS, last + IN_FLIGHT_NS) and each.interrupts(nodes)]
-        return [each for each in reversed(during) if not each.took_all_down and not _is_failover_cleared(each, series)]
+        return [each for each in reversed(during) if not each.took_all_down and not _is_failover_cleared(each, shown)]
 
     def _list_successors(self, series: Sequence[Dated], since: float) -> list[Suspect]:
         """Return the faults that interrupted the acknowledging nodes amid a series, and could act between a time and its end."""
@@ -356,15 +356,16 @@ def _is_cleared(suspect: Suspect, writes: Sequence[Dated]) -> bool:
     return any(write.well > suspect.until for write in writes if write.acknowledged < suspect.fault.start)
 
 
-def _is_failover_cleared(suspect: Suspect, series: Sequence[Dated]) -> bool:
-    """Return whether a write from a fault's time was shown later, and not by a deposed primary alone."""
-    exposed = [write for write in series if write.acknowledged < suspect.until]
-    if any(write.well > max(suspect.until, series[-1].acknowledged) for write in exposed):  # no deposed primary served any longer
-        return True
+def _list_firmly_shown(series: Sequence[Dated]) -> list[Dated]:
+    """Return the writes that were not shown by a deposed primary alone: after the series, when none served any longer, or on all nodes."""
     # A sample that follows a miss may show only what a later fault lost.
-    first_miss = min(write.missed for write in series)
-    on_all_nodes = [write.well for write in exposed if write.well == write.shown]
-    return any(suspect.until < time < first_miss - LAG_NS for time in on_all_nodes)
+    before_miss = min(write.missed for write in series) - LAG_NS
+    return [write for write in series if write.well > series[-1].acknowledged or write.shown == write.well < before_miss]
+
+
+def _is_failover_cleared(suspect: Suspect, shown: Sequence[Dated]) -> bool:
+    """Return whether one of these writes is from a fault's time, and was well when that could no longer act."""
+    return any(write.acknowledged < suspect.until < write.well for write in shown)
 
 
 def _list_since_first_miss(suspects: Iterable[Suspect], writes: Sequence[Dated]) -> list[Suspect]:
