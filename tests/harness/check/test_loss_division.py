@@ -5,7 +5,11 @@ from random import Random
 import pytest
 
 import splitbrain as sb
-from splitbrain.harness.check.loss_division import Culprit, Stretch
+from splitbrain.harness.check.fault_costs import FaultLoss, Uptime
+from splitbrain.harness.check.loss_division import Culprit, Stretch, list_stretches
+from splitbrain.harness.core.fault_costs import Burst, FaultCost, Outage
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.verdict import Loss
 from testkit.checkers.histories_failovers import Failover, draw_failovers, simulate_failovers
 
 MARGIN_S = 0.5  # the load is too sparse to show a loss's length more exactly
@@ -55,6 +59,7 @@ def failover(start_s, limit_s):
         pytest.param([(3, 24)], [failover(3, 6), Culprit(20, 15, is_failover=False)], False, id="another fault does not"),
         pytest.param([(3, 24)], [failover(3, 20), Culprit(20, 15, is_failover=False)], True, id="but it may lose later ones"),
         pytest.param([(3, 4), (10, 15)], [failover(3, 5), failover(12, 5)], True, id="surviving writes take no share"),
+        pytest.param([(3, 12)], [failover(8.5, 5), failover(11, 5)], False, id="a failover spares no writes just before it"),
         pytest.param([(3, 4)], [failover(20, 5)], False, id="old writes"),
         pytest.param([(3, 3)], [failover(3, 0)], False, id="no accepted loss"),
         pytest.param([(3, 24)], [failover(3, 21), failover(13, 0)], True, id="a fault may have lost nothing"),
@@ -63,3 +68,37 @@ def failover(start_s, limit_s):
 )
 def test_a_stretch_fits_if_its_culprits_can_share_it(spans, culprits, may_fit):
     assert Stretch([], spans, culprits).may_fit() is may_fit
+
+
+def test_a_single_write_may_exceed_the_limit_of_a_failover_that_accepts_no_loss():
+    assert Stretch([], [(3, 3)], [Culprit(3, 5, is_failover=True, own_limit_s=0)]).may_exceed()
+
+
+def join(*losses):
+    """Return the stretches of losses, each given as its bursts and its candidates. Writes are down from 9 to 13 s."""
+    row = FaultCost("", [1, 2], 3, 20, writes=Outage(9, 13, 4, 0), max_loss_s=5)
+    fault_losses = []
+    for spans, candidates in losses:
+        period = (spans[0][0], spans[-1][1])
+        part = Loss(1, period, period, {}, [], False, bursts=[Burst(1, *span) for span in spans])
+        injections = [Op(index, 3 * 10**9, "nemesis", "invoke", "partition", {}) for index in candidates]
+        fault_losses.append(FaultLoss(row, injections[0], *period, Uptime([row]), injections, [part]))
+    return list_stretches(fault_losses, [row], [], {1: 5, 2: 5}, [tenths / 10 for tenths in range(300)])
+
+
+@pytest.mark.parametrize(
+    ("first", "candidates", "count"),
+    [
+        pytest.param((3, 9), [2, 1], 1, id="an outage between the losses of one candidate"),
+        pytest.param((3, 9), [2], 2, id="an outage between those of two"),
+        pytest.param((3, 7), [2, 1], 2, id="surviving writes between them"),
+        pytest.param((3, 13), [2], 1, id="nothing between them"),
+    ],
+)
+def test_losses_are_joined_if_they_may_be_one(first, candidates, count):
+    assert len(join(([first], [1]), ([(13.2, 18)], candidates))) == count
+
+
+def test_the_spans_of_a_stretch_leave_out_surviving_writes_and_outages():
+    (stretch,) = join(([(3, 4), (15, 16)], [1]))
+    assert stretch.spans == [(3, 4), (11, 12)]
