@@ -108,11 +108,11 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
         types = rest.broken or list(rest.counts)
         example = next((anomaly.message for anomaly in rest.anomalies if anomaly.type in types), "")
         return _reject(verdict, f"that loss is accepted, but it does not explain {_count_types(rest, types)}", example)
-    statement = _state_loss(losing, len(fault_losses))
     doubt = UNDIVIDED if excessive else doubt_count(verdict) or _doubt_limits(stretches, limits_s)
     doubt = doubt or _doubt_age(case, losing, losses) or _doubt_length(case, losses)
     if doubt:
         return Verdict("unknown", reasons=[doubt], facts=verdict.facts, at_end=verdict.at_end)
+    statement = _state_loss(losing, len(fault_losses))
     accepted = replace(verdict, valid=rest.valid, broken=[], anomalies=[replace(each, allowed=True) for each in verdict.anomalies])
     accepted.set_reasons(*rest.list_reasons(), Reason(LOSS_ACCEPTED, statement))
     accepted.facts = verdict.facts | {LOSS_ACCEPTED: statement}

@@ -131,3 +131,16 @@ def test_a_time_in_which_no_client_asked_takes_no_share_of_a_limit(tmp_path, lim
     run = partition_primary().inject("partition", 13, 20, rejoins={"n2": 24}, **isolate("n2"))
     run.add_load(lambda at, *_: LOSE if 3 <= at < 20 else None, is_idle=lambda at: 9 < at < 13)
     assert sb.check(run.store(tmp_path / "run"), max_loss=limit).results.valid == valid
+
+
+def test_a_failover_that_may_have_begun_to_lose_writes_late_does_not_borrow_the_limit_of_a_crash(tmp_path):
+    run = partition_primary(max_loss_s=2).inject("kill", 14, 15, nodes=NODES, max_loss_s=60)
+    run.add_load(lambda at, *_: LOSE if 6 <= at < 14 else REFUSE if 14 <= at < 15 else None)
+    assert sb.check(run.store(tmp_path / "run")).results.valid == "unknown"
+
+
+def test_a_loss_that_may_need_no_fault_is_not_accepted_because_it_would_fit_a_failover(tmp_path):
+    run = SimulatedRun().inject("partition", 5.8, 9, **isolate("n1")).add_load(lambda at, *_: LOSE if 3 <= at < 5 else None)
+    results = sb.check(run.store(tmp_path / "run"), max_loss="10s").results
+    assert results.valid == "unknown" and not results.incomplete
+    assert [row.ops for row in results.availability if row.lost] == [[]]
