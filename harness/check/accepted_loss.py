@@ -23,7 +23,7 @@ from splitbrain.harness.check.loss_windows import has_loss_limit
 from splitbrain.harness.check.protocol import CheckContext, Checker
 from splitbrain.harness.check.windows import Suspect, list_suspects
 from splitbrain.harness.check.write_account import may_hide_loss
-from splitbrain.harness.core.durations import parse_limit
+from splitbrain.harness.core.durations import format_upper_bound, parse_limit
 from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, FaultCost
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.formatting import format_count
@@ -148,7 +148,7 @@ def _explain_excess(row: FaultCost) -> str:
     """Return why a row's loss is not accepted."""
     if row.max_loss_s is None:
         return f"no loss is accepted when {row.occasion}"
-    return f"{row.loss_s:.1f} s of writes is over the accepted loss of {row.max_loss_s:g} s"
+    return f"{format_upper_bound(row.loss_s or 0.0)} s of writes is over the accepted loss of {row.max_loss_s:g} s"
 
 
 def doubt_count(verdict: Verdict) -> Reason | None:
@@ -241,7 +241,7 @@ def _state_loss(rows: Sequence[FaultCost], fault_count: int) -> str:
         return "accepted loss: writes that were read, but never acknowledged"
     worst = max(rows, key=lambda row: row.loss_s or 0.0)
     writes = format_count(sum(row.lost or 0 for row in rows), "acknowledged write")
-    length = f"{worst.loss_s:.1f} s (limit {worst.max_loss_s:g} s)"
+    length = f"{format_upper_bound(worst.loss_s or 0.0)} s (limit {worst.max_loss_s:g} s)"
     if fault_count > 1:
         return f"accepted loss: {writes} under {fault_count} faults, each time within {length}"
     return f"accepted loss: {writes} in {length}" + (f" when {worst.occasion}" if worst.occasion else "")

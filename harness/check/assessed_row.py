@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 
 from splitbrain.harness.check.write_account import may_hide_loss
+from splitbrain.harness.core.durations import format_upper_bound
 from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.verdict import CUT_SHORT, OTHER_REASON, Reason
 from splitbrain.harness.store.accepted_rows import LOST_WRITE, name_finding
@@ -120,7 +121,7 @@ def _explain_excess(finding: RowFinding, acceptance: Acceptance, row: AssessedRo
         if row.loss_s is None:
             return f"nothing shows that only the accepted {limit_s:g} s of writes can be lost"
         if row.loss_s > limit_s or limit_s == 0:
-            return f"{row.loss_s:.1f} s of writes is over the accepted loss of {limit_s:g} s"
+            return f"{format_upper_bound(row.loss_s)} s of writes is over the accepted loss of {limit_s:g} s"
     if (limit_s := acceptance.max_outage_s) is not None:
         down_s = measure_longest_outage(results)
         if down_s is None:

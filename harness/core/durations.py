@@ -66,6 +66,11 @@ def format_latency(seconds: float) -> str:
     return f"{round(seconds * 1000, 1 if seconds < 0.01 else 0):g} ms"
 
 
+def format_upper_bound(seconds: float) -> str:
+    """Format seconds with one decimal, rounded up to at least 0.1. A time that is over a limit then never looks equal to it."""
+    return f"{max(1, math.ceil(round(seconds * 10, 3))) / 10:.1f}"
+
+
 def name_limit_option(name: str) -> str:
     """Return the option that sets one of the LIMITS."""
     return "--" + name.replace("_", "-")

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import math
 import textwrap
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from splitbrain.harness.core.durations import format_latency
+from splitbrain.harness.core.durations import format_latency, format_upper_bound
 from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, FaultCost, Outage
 from splitbrain.harness.core.util.formatting import escape_line, format_count, merge_repeats
 from splitbrain.harness.core.util.node_labels import label_nodes
@@ -56,10 +55,10 @@ def describe_longest_outage(results: Results) -> list[str]:
     if not outage.down_s:
         unseen_s = max(each.outage.precision_s for each in measured if each.kind == kind)
         if unseen_s > MAX_UNSTATED_PRECISION_S:
-            return [f"none seen, but {kind} were too sparse to show one shorter than {_round_up(unseen_s)} s"]
-        return [f"none: {kind} succeeded at least every {_round_up(unseen_s)} s"]
+            return [f"none seen, but {kind} were too sparse to show one shorter than {format_upper_bound(unseen_s)} s"]
+        return [f"none: {kind} succeeded at least every {format_upper_bound(unseen_s)} s"]
     subject = f"{kind} of some keys" if outage.keys else kind
-    text = f"longest: {subject} down for {outage.down_s:.1f} s (±{_round_up(outage.precision_s)})"
+    text = f"longest: {subject} down for {outage.down_s:.1f} s (±{format_upper_bound(outage.precision_s)})"
     if not outage.ended:
         text += ", to the end of the load,"
     lines = _add_majority(f"{text} when {row.occasion}", row, outage, rows)
@@ -228,7 +227,7 @@ def _format_outage(row: FaultCost, outage: Outage | None, in_full: bool) -> str:
         return NOTHING
     text = f"{outage.down_s:.1f} s" if outage.down_s else "0 s"
     if in_full or outage.precision_s > MAX_UNSTATED_PRECISION_S:
-        text += f" ±{_round_up(outage.precision_s)}"
+        text += f" ±{format_upper_bound(outage.precision_s)}"
     if row.too_long and outage is not row.database and outage.down_s > (row.max_outage_s or 0.0):
         text += OVER_LIMIT
     if outage.keys:
@@ -298,13 +297,9 @@ def _format_loss(row: FaultCost, has_room: bool) -> str:
         bounds = f"{row.lost - row.lost_in_doubt:,} to {row.lost + row.maybe_lost:,}"
         text = f"{bounds}, likely {text}" if row.lost else bounds
     elif row.lost_over_s and has_room:
-        text += f", over {_round_up(row.lost_over_s)} s"
+        text += f", over {format_upper_bound(row.lost_over_s)} s"
     return text + OVER_LIMIT if row.lost_too_much else text
 
 
 def _format_seconds(seconds: float) -> str:
     return f"{seconds:.1f}".removesuffix(".0") + " s"
-
-
-def _round_up(seconds: float) -> str:
-    return f"{max(1, math.ceil(round(seconds * 10, 3))) / 10:.1f}"

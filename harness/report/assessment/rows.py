@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost, has_lost_first_writes
 from splitbrain.harness.check.assessment import lacks_only_time
 from splitbrain.harness.check.write_account import may_hide_loss
+from splitbrain.harness.core.durations import format_upper_bound
 from splitbrain.harness.core.fault_costs import LOSS_UNPROMISED
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
@@ -193,7 +194,7 @@ def _format_loss(row: AssessedRow, own: Results) -> str:
     if has_lost_first_writes(own):
         text += ", even the oldest"
     elif row.loss_s:
-        text += f", over {format_seconds(max(0.1, row.loss_s))}"
+        text += f", over {format_upper_bound(row.loss_s).removesuffix('.0')} s"
     if partly := sum(counts.on_some_nodes for counts in own.at_end):
         text += f"; some nodes lack {partly:,}"
     return f"{text}, but at risk" if row.risks else text

@@ -209,3 +209,10 @@ def test_an_unacknowledged_write_that_was_read_may_vanish_only_near_a_fault(tmp_
     run.add_call(at, at + 0.1, 998, "add", -1, "n1", "info")
     run.add_call(at + 0.2, at + 0.3, 999, "read", None, "n1", result=[*list_added(run, at + 0.3), -1])
     assert check(run, tmp_path, max_loss=1, consistency="linearizable").valid is valid
+
+
+def test_a_loss_just_over_its_limit_is_stated_as_longer_and_as_in_the_table(tmp_path):
+    run = SimulatedRun().inject("partition", 5, 12, **isolate("n1")).add_load(lambda at, *_: LOSE if 5 <= at < 9.05 else None, rate=100)
+    results = check(run, tmp_path, max_loss=4)
+    assert [4 < row.loss_s < 4.05 for row in results.availability if row.lost] == [True]
+    assert "4.1 s" in describe_headline(results)[1]
