@@ -9,14 +9,10 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from itertools import pairwise
-from math import inf
 
 from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS, Measured
-from splitbrain.checkers.availability.spans import NEVER, SECOND, Span
-from splitbrain.harness.check.intervals import FaultInterval
-
-TURN_KINDS = {"rolling": "restart", "upgrade": "upgrade"}  # a fault that takes the nodes in turn -> what it does to each
+from splitbrain.checkers.availability.spans import NEVER, Span
+from splitbrain.harness.check.intervals import FaultInterval, list_turns
 
 
 @dataclass
@@ -40,22 +36,7 @@ def get_onset(outage: Measured) -> int:
 
 def split_into_turns(faults: Iterable[FaultInterval]) -> list[FaultInterval]:
     """Return the faults in order, with one for each node's turn in a rolling restart or upgrade."""
-    return sorted((turn for fault in faults for turn in _list_turns(fault) or [fault]), key=lambda turn: turn.start)
-
-
-def _list_turns(fault: FaultInterval) -> list[FaultInterval]:
-    if fault.kind not in TURN_KINDS:
-        return []
-    timed = {node: report for node, report in fault.evidence.get("nodes", {}).items() if "began_after_s" in report}
-    starts = sorted({report["began_after_s"] for report in timed.values()})
-    turns = []
-    for began_s, next_s in pairwise([*starts, inf]):
-        nodes = [node for node, report in timed.items() if report["began_after_s"] == began_s]
-        ended_s = min(next_s, max(timed[node].get("ended_after_s", began_s) for node in nodes))
-        start, end = (fault.start + round(after_s * SECOND) for after_s in (began_s, ended_s))
-        value = fault.value | {"nodes": nodes}
-        turns.append(fault._replace(kind=TURN_KINDS[fault.kind], start=start, end=end, certain=(start, end), value=value))
-    return turns
+    return sorted((turn for fault in faults for turn in list_turns(fault) or [fault]), key=lambda turn: turn.start)
 
 
 def group_overlapping(faults: Sequence[FaultInterval]) -> list[Group]:

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import pairwise
+from math import inf
 from typing import Any, NamedTuple
 
 from splitbrain.harness.check.fault_words import MAX_NAMED_NODES, PARTICIPLES, name_nodes
@@ -21,6 +23,7 @@ DISPLAY_NAMES = {"clients": "broken connection", "power": "power cut"}  # for fa
 SILENCING_KINDS = frozenset({"kill", "stop", "pause", "power", "restart", "delete", "bit_flip", "chunks", "truncate"})  # nodes are down
 ISOLATING_SHAPES = ("split", "one", "halves", "majority", "minority", "minority-third", "primary", "alone")
 MAX_NAMED_LINKS = 2
+TURN_KINDS = {"rolling": "restart", "upgrade": "upgrade"}  # a fault that takes the nodes in turn -> what it does to each
 
 
 class FaultInterval(NamedTuple):
@@ -67,6 +70,22 @@ class FaultInterval(NamedTuple):
         """Format the kind, the affected nodes and the times."""
         until = f"to {self.end / 1e9:.1f} s" if self.end is not None else "to the end"
         return f"{to_noun(self.kind)} {describe_value(self.value)} from {self.start / 1e9:.1f} s {until}".replace("  ", " ")
+
+
+def list_turns(fault: FaultInterval) -> list[FaultInterval]:
+    """Return one fault for each node's turn in a rolling restart or upgrade, or [] for any other fault."""
+    if fault.kind not in TURN_KINDS:
+        return []
+    timed = {node: report for node, report in fault.evidence.get("nodes", {}).items() if "began_after_s" in report}
+    starts = sorted({report["began_after_s"] for report in timed.values()})
+    turns = []
+    for began_s, next_s in pairwise([*starts, inf]):
+        nodes = [node for node, report in timed.items() if report["began_after_s"] == began_s]
+        ended_s = min(next_s, max(timed[node].get("ended_after_s", began_s) for node in nodes))
+        start, end = (fault.start + round(after_s * 1e9) for after_s in (began_s, ended_s))
+        value = fault.value | {"nodes": nodes}
+        turns.append(fault._replace(kind=TURN_KINDS[fault.kind], start=start, end=end, certain=(start, end), value=value))
+    return turns
 
 
 def has_killed_nodes(evidence: Mapping[str, Any]) -> bool:

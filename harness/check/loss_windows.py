@@ -24,6 +24,7 @@ from typing import NamedTuple
 import msgspec
 
 from splitbrain.harness.check.causes import read_run_faults
+from splitbrain.harness.check.intervals import list_turns
 from splitbrain.harness.check.losses import Gap, group_into_losses, is_first_write, make_burst, make_loss, split_into_series
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.check.windows import Suspect, list_suspects, select_candidates
@@ -84,6 +85,7 @@ class _Dating:
         self.faults = read_run_faults(history, context.events, context.nodes)
         self.suspects = list_suspects(self.faults, context.events)
         self.injections = sorted(suspect.fault.start for suspect in self.suspects)
+        self.later_turns = {suspect.fault.invoked: list_turns(suspect.fault)[1:] for suspect in self.suspects}
         self.elections = sorted(term.start for term in self.faults.terms)
         self.is_strict = context.expected in STRICT_MODELS
         self.has_loss_limit = has_loss_limit(history, context)
@@ -99,7 +101,7 @@ class _Dating:
                     self.samples.setdefault(index, []).append(sample)
 
     def find_losses(self, gaps: Sequence[Gap], kept: Sequence[int] | None) -> list[Loss]:
-        """Return one loss for each list of candidates."""
+        """Return one loss for each list of candidates, and for each node's turn in a rolling restart."""
         all_series = [list(map(self._date, series)) for series in split_into_series(gaps, self.history, kept)]
         writes = [write for series in all_series for write in series]
         are_scattered = self._are_scattered(all_series)
@@ -111,8 +113,14 @@ class _Dating:
             groups = [group._replace(may_need_no_fault=True) for group in groups]
         alike: dict[object, list[_Group]] = {}
         for group in groups:
-            alike.setdefault((group.candidates or self._count_injections(group.anchor.well), group.may_need_no_fault), []).append(group)
+            cause = group.candidates or self._count_injections(group.anchor.well)
+            alike.setdefault((cause, self._find_turn(group), group.may_need_no_fault), []).append(group)
         return sorted(map(self._make_loss, alike.values()), key=lambda loss: -loss.count)
+
+    def _find_turn(self, group: _Group) -> int:
+        """Return in which turn of its likeliest cause a group was last acknowledged or read; 0 for a fault without turns."""
+        turns = self.later_turns[group.candidates[0]] if group.candidates else []
+        return bisect_right(turns, max(group.writes[-1].acknowledged + IN_FLIGHT_NS, group.anchor.well), key=lambda turn: turn.start)
 
     def _get_time(self, position: int) -> int:
         return int(self.outline.time[position])

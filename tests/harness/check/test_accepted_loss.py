@@ -216,3 +216,13 @@ def test_a_loss_just_over_its_limit_is_stated_as_longer_and_as_in_the_table(tmp_
     results = check(run, tmp_path, max_loss=4)
     assert [4 < row.loss_s < 4.05 for row in results.availability if row.lost] == [True]
     assert "4.1 s" in describe_headline(results)[1]
+
+
+@pytest.mark.parametrize(("limit", "valid"), [(3, True), (1, False)])
+def test_each_turn_of_a_rolling_restart_answers_for_its_own_loss(tmp_path, limit, valid):
+    turns = {node: {"began_after_s": 7 * turn, "ended_after_s": 7 * turn + 7} for turn, node in enumerate(NODES)}
+    run = SimulatedRun().inject("rolling", 5, 26, nodes=NODES, evidence={"nodes": turns})
+    run.add_load(lambda at, *_: LOSE if any(start - 2 <= at < start for start in (5, 12, 19)) else None)
+    results = check(run, tmp_path, max_loss=limit)
+    assert results.valid is valid
+    assert [row.loss_s for row in results.availability] == pytest.approx([2, 2, 2], abs=0.1)
