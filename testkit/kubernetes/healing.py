@@ -19,6 +19,7 @@ from testkit.kubernetes.outside import Observer, list_differences
 
 ACCIDENTS = ("harness-killed", "agent-pod-deleted", "api-silent", "agents-killed")
 AGENT_NAMESPACE, HEAL_LIMIT_S, WAIT_LIMIT_S = "splitbrain", 10.0, 120.0
+SETTLE_S = 6.0  # a pod is reported as not ready only after three failed probes, which may be after its faults have ended
 
 
 def wait_for(condition, what):
@@ -28,6 +29,18 @@ def wait_for(condition, what):
         assert time.monotonic() - began < WAIT_LIMIT_S, f"timed out waiting for {what}"
         time.sleep(0.2)
     return time.monotonic() - began
+
+
+def wait_until_clean(list_leftovers):
+    """Return [] once there have been no leftovers for SETTLE_S, or else the latest ones."""
+    began = clean_since = time.monotonic()
+    while time.monotonic() - clean_since < SETTLE_S:
+        if leftovers := list_leftovers():
+            clean_since = time.monotonic()
+            if clean_since - began > WAIT_LIMIT_S:
+                return leftovers
+        time.sleep(0.2)
+    return []
 
 
 class ApiProxy:
@@ -135,8 +148,6 @@ def check_healing(lab, namespace, accident, number):
             harness.kill()
             harness.wait()
             print(Path(output.name).read_text()[-3000:])
-    with contextlib.suppress(AssertionError):
-        wait_for(lambda: not list_agent_pods(lab, namespace) and not list_differences(before, observer.read_state()), "the old state")
-    figures |= {"differences": list_differences(before, observer.read_state()), "agent_pods": len(list_agent_pods(lab, namespace))}
-    is_clean = not figures["differences"] and not figures["agent_pods"] and figures.get("verdict") is not False
-    return {"passed": is_clean and figures["healed_s"] <= HEAL_LIMIT_S, **figures, "as_before_s": round(time.monotonic() - began, 1)}
+    leftovers = wait_until_clean(lambda: [*list_agent_pods(lab, namespace), *list_differences(before, observer.read_state())])
+    is_clean = not leftovers and figures.get("verdict") is not False
+    return {"passed": is_clean and figures["healed_s"] <= HEAL_LIMIT_S, "leftovers": leftovers, **figures}

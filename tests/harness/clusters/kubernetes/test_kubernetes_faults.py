@@ -83,7 +83,7 @@ def test_partition_that_leaks_without_nft_is_not_verified(kubernetes_lab, etcd):
 @pytest.mark.parametrize("accident", ["harness-killed", "agent-pod-deleted", "api-silent", "agents-killed"])
 def test_faults_end_and_the_namespace_is_as_before(kubernetes_lab, etcd, accident):
     figures = check_healing(kubernetes_lab, etcd, accident, 5)
-    assert figures["passed"], figures
+    assert figures["passed"], str(figures)  # pytest would shorten a dict
 
 
 async def fetch_page(cluster):
