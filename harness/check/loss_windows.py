@@ -229,7 +229,7 @@ class _Dating:
         """Return the faults that interrupted the acknowledging nodes during a series, and that no read clears; the latest first."""
         first, last = series[0].acknowledged, series[-1].acknowledged
         nodes, shown = self._list_nodes(series), _list_firmly_shown(series)
-        during = [each for each in self.suspects if each.can_act(first - IN_FLIGHT_NS, last + IN_FLIGHT_NS) and each.interrupts(nodes)]
+        during = [each for each in self.suspects if each.can_act(first, last + IN_FLIGHT_NS) and each.interrupts(nodes)]
         return [each for each in reversed(during) if not each.took_all_down and not _is_failover_cleared(each, shown)]
 
     def _list_successors(self, series: Sequence[Dated], since: float) -> list[Suspect]:

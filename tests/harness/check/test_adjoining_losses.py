@@ -144,3 +144,13 @@ def test_a_loss_that_may_need_no_fault_is_not_accepted_because_it_would_fit_a_fa
     results = sb.check(run.store(tmp_path / "run"), max_loss="10s").results
     assert results.valid == "unknown" and not results.incomplete
     assert [row.ops for row in results.availability if row.lost] == [[]]
+
+
+def test_a_fault_that_ended_just_before_the_first_lost_write_has_no_share_in_a_later_crash(tmp_path):
+    run = SimulatedRun().inject("kill", 3, 4, nodes=["n2"], rejoins={"n2": 4}).inject("kill", 10, 12, nodes=NODES)
+    run.add_load(lambda at, *_: LOSE if 4.2 <= at < 10 else REFUSE if 10 <= at < 12 else None).finish()
+    present = [next(op.index for op in run.ops if (op.type, op.f) == ("ok", "add") and op.time > to_ns(4.3))]
+    run.emit(8, SAMPLE_EVENT, began=to_ns(8), ended=to_ns(8.1), present=present, missing=[], is_complete=True)
+    first, crash = sb.check(run.store(tmp_path / "run")).results.availability
+    assert (first.lost, first.maybe_lost, crash.lost_in_doubt) == (0, 0, 0)
+    assert crash.lost > 0
