@@ -76,7 +76,8 @@ def read_body(folder):
 
 def test_page_leads_with_the_headline_and_its_picture(tmp_path):
     body = read_body(build_lossy_set().fault("partition", "n1", 12, 18).write(tmp_path / "run"))
-    order = ["10 of 20 acknowledged", 'id="lead"', "sb-picture", "When and why", "What to do next", 'id="findings"', 'id="timeline"']
+    headline = "10 of 20 acknowledged writes were lost when n1 was partitioned"
+    order = [headline, 'id="lead"', "sb-picture", "When and why", "What to do next", 'id="findings"', 'id="timeline"']
     places = [body.index(text) for text in order]
     assert places == sorted(places)
     assert re.search(r'id="lead">\s*<h2>lost-write', body) and '<span class="count invalid">10</span> <h3>lost-write</h3>' in body
