@@ -402,9 +402,8 @@ def _make_interval(injection: Call, heal: Call | None) -> FaultInterval:
 
 
 def _get_evidence(value: Any) -> dict[str, Any]:
-    if isinstance(value, dict) and isinstance(value.get("evidence"), dict):
-        return value["evidence"]  # type: ignore[no-any-return]
-    return {}
+    evidence = value.get("evidence") if isinstance(value, dict) else None
+    return evidence if isinstance(evidence, dict) else {}
 
 
 def select_active(intervals: Iterable[FaultInterval], first: int, last: int) -> list[FaultInterval]:
