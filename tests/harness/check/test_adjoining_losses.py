@@ -144,6 +144,7 @@ def test_a_loss_that_may_need_no_fault_is_not_accepted_because_it_would_fit_a_fa
     results = sb.check(run.store(tmp_path / "run"), max_loss="10s").results
     assert results.valid == "unknown" and not results.incomplete
     assert [row.ops for row in results.availability if row.lost] == [[]]
+    assert "without a fault" in results.reason
 
 
 def test_a_fault_that_ended_just_before_the_first_lost_write_has_no_share_in_a_later_crash(tmp_path):
