@@ -6,6 +6,7 @@ import asyncio
 import logging
 import math
 import time
+from collections.abc import Sequence
 
 import msgspec
 
@@ -19,7 +20,7 @@ from splitbrain.harness.core.node_roles import list_controllers, list_data_nodes
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.expected_writes import ExpectsWrites
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -85,13 +86,14 @@ class FinalPhase:
         if can_dump_replicas(target) and not self._plan.urls:  # a dump may scan all keys, which a production system must be spared
             data_nodes = [access(name) for name in list_data_nodes(cluster)]
             self._convergence = ConvergenceMonitor(target, data_nodes, self._workload.context.prefix, self._events.now)
-            self._convergence.controllers = list_controllers(target, cluster)
-            self._report_assumed_controllers(self._convergence)
+            controllers = list_controllers(target, cluster)
+            arbiters = [node.name for node in cluster.nodes if node.label in self._plan.admission.without_data]
+            self._convergence.controllers = [*controllers, *arbiters]
+            self._report_assumed_controllers([node for node in self._convergence.nodes if node.name in controllers])
             self._watcher = asyncio.create_task(self._convergence.watch())
 
-    def _report_assumed_controllers(self, convergence: ConvergenceMonitor) -> None:
+    def _report_assumed_controllers(self, left_out: Sequence[Node]) -> None:
         """Say which nodes are not compared only because they serve no clients. They might be storage nodes behind a proxy."""
-        left_out = [node for node in convergence.nodes if node.name in convergence.controllers]
         if assumed := [node.name for node in left_out if self._running.target.holds_data(node) is None]:
             says = f"nodes without clients ({', '.join(assumed)}) were not compared as replicas: `holds_data` can say if they have data"
             self._events.emit("untested", {"says": says})

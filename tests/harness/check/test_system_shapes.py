@@ -30,6 +30,7 @@ from splitbrain.harness.history.read import read_history
 from splitbrain.harness.run.active_faults import ActiveFaults
 from splitbrain.harness.run.leader_routes import FollowerRefusals
 from splitbrain.harness.run.primary_watcher import PrimaryWatcher
+from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.events import EventLog, read_events
 from splitbrain.nemeses.schedule.driver import ScheduleDriver
 from splitbrain.nemeses.schedule.node_selectors import resolve_selector
@@ -100,6 +101,20 @@ def test_only_nodes_with_data_are_compared(tmp_path, target, differs):
     run_set_workload(tmp_path, target, LaggingDatabase(0), final_wait=0.1)
     [compared] = [event for event in read_events(tmp_path / "events.jsonl") if event["event"] == "convergence"]
     assert bool(compared["still"]) == differs
+
+
+class WithArbiter(WithController):
+    def serves(self, node):
+        return True
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("without_data", "differs"), [((), True), (("db-n3",), False)])
+def test_a_node_that_the_survey_found_to_store_nothing_is_not_compared(tmp_path, monkeypatch, without_data, differs):
+    monkeypatch.setattr("tests.harness.lagging_database.NODES", [Node(node.name, node.index, label=f"db-{node.name}") for node in NODES])
+    run_set_workload(tmp_path, WithArbiter, LaggingDatabase(0), final_wait=0.1, admission=Admission(without_data=without_data))
+    [compared] = [event for event in read_events(tmp_path / "events.jsonl") if event["event"] == "convergence"]
+    assert (bool(compared["still"]), compared["silent"]) == (differs, {})
 
 
 def test_holders_may_return_the_nodes_that_it_was_given():

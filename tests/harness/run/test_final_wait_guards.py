@@ -161,7 +161,7 @@ def finish(monkeypatch):
         for name, value in (replaced | {"ConvergenceMonitor": lambda *arguments: monitor}).items():
             monkeypatch.setattr(final_phase, name, value)
         target = type("Store", (), {"in_sync": print if in_sync else Target.in_sync, "identical_replicas": is_thorough})()
-        running = type("Nodes", (tuple,), {"target": target, "access": str})((target, None, str))
+        running = type("Nodes", (tuple,), {"target": target, "access": str})((target, SimpleNamespace(nodes=[]), str))
         context = SimpleNamespace(nodes=["n1", "n2", "n3"], prefix="", concurrency=2, consistency=consistency)
         workload = SimpleNamespace(context=context, read_only=frozenset({"read"}), final=lambda: [{"f": "read"}], grows=True)
         plan = SimpleNamespace(final_wait=limit_s, full_final_wait=False, urls=urls)
