@@ -37,6 +37,7 @@ WAIT_FACTOR = 10  # minimum wait, in multiples of a comparison's duration
 MAX_ENTRIES = 100_000
 TOO_LARGE_REASON = f"it held more than {MAX_ENTRIES:,} entries, too many to compare"
 DUMP_TIMEOUT_S = 1.0  # for one node, also if it is paused
+LAST_DUMP_TIMEOUT_S = 5.0  # no fault is active by then, and a slow client may need this long for all of a run's keys
 MAX_EXAMPLES, MAX_LIST_ELEMENTS = 8, 20  # number of stored keys, and of elements in a list
 MAX_HEALS_SHOWN = 4  # number of latest heals in the report
 MAX_POINTS = 400  # per time series in the report
@@ -182,7 +183,7 @@ class ConvergenceMonitor:
         if not self.waited_for and (large := self._find_large_nodes()):
             result.silent = dict.fromkeys(large, TOO_LARGE_REASON)
             return msgspec.to_builtins(result, enc_hook=str)  # type: ignore[no-any-return]
-        differences = await self._compare()
+        differences = await self._compare(LAST_DUMP_TIMEOUT_S)
         result.still, result.still_keys = sum(len(each.entries) for each in differences), len(differences)
         result.unchanged_s = round(self.still_s, 2) if differences else 0.0
         result.examples = [each.truncate(MAX_LIST_ELEMENTS) for each in differences[:MAX_EXAMPLES]]
@@ -192,10 +193,10 @@ class ConvergenceMonitor:
         """Return the nodes that held more than MAX_ENTRIES entries in the last comparison."""
         return [node for node, course in self.result.held.items() if course[-1][1] > MAX_ENTRIES]
 
-    async def _compare(self) -> list[Difference]:
+    async def _compare(self, limit_s: float = DUMP_TIMEOUT_S) -> list[Difference]:
         heal, begun_s, at_s = self.current_heal, time.monotonic(), self.now() / 1e9
         replicas = [access for access in self.accesses if access.node.name not in self.controllers]
-        snapshot = await snapshot_replicas(self.target, replicas, self.prefix, DUMP_TIMEOUT_S)
+        snapshot = await snapshot_replicas(self.target, replicas, self.prefix, limit_s)
         self.result.record_sizes(at_s, self.now() / 1e9, snapshot.dumps)
         differences = await asyncio.to_thread(
             find_differences, snapshot.dumps, self.target, self.nodes

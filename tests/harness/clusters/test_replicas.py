@@ -5,7 +5,7 @@ import random
 import threading
 
 from splitbrain.harness.clusters.replicas.compare import _format_cell
-from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor, ConvergenceResult, format_convergence
+from splitbrain.harness.clusters.replicas.convergence import DUMP_TIMEOUT_S, ConvergenceMonitor, ConvergenceResult, format_convergence
 from splitbrain.harness.clusters.replicas.differences import (
     Difference,
     can_dump_replicas,
@@ -162,6 +162,17 @@ async def test_convergence_time_counts_from_the_heal_and_ignores_later_writes():
         "replicas: all equal at the end; largest difference seen: 2 entries",
         "  healed at 2.0 s: 1 entry differed at that time, converged 0.5 s later",
     ]
+
+
+class SlowClient(Client):
+    async def dump(self, prefix="", ext=None):
+        await asyncio.sleep(DUMP_TIMEOUT_S + 0.1)
+        return await super().dump(prefix)
+
+
+async def test_the_last_comparison_waits_for_dumps_that_are_too_slow_during_the_load():
+    told = await FakeRun({"n1": {"a": 2}, "n2": {"a": 2}, "n3": {"a": 1}}, client=SlowClient).looks.conclude()
+    assert (told["silent"], told["still"]) == ({}, 1)
 
 
 async def test_heal_counts_only_when_no_fault_is_active():
