@@ -23,6 +23,7 @@ CASES = {path.parent.name: tomllib.loads(path.read_text()) for path in sorted(FO
 @pytest.fixture
 def project(name, monkeypatch):
     project = Project(FOLDER / name, f"sample{name}{os.getpid()}", CASES[name])
+    monkeypatch.setenv("SECRET", project.read_secret())
     prepare_base_image()
     if "conda" in project.case:
         monkeypatch.setenv("BASE_IMAGE", build_base_image(name, project.case["conda"]))
