@@ -80,11 +80,11 @@ def test_heal_removes_the_data_of_a_killed_run_but_not_what_was_to_be_kept(proje
         finally:
             run.kill()
     assert project.wait_until_settled() != before
-    assert splitbrain("heal", *options).returncode == 0
+    assert splitbrain("heal", "--compose", project.name).returncode == 0
     assert project.wait_until_settled() == before
 
     splitbrain("run", *options, "--nemesis", "pause", "--time-limit", 5, "--keep-data", timeout=300)
-    splitbrain("heal", *options)
+    assert splitbrain("heal", "--compose", project.name).returncode == 0
     assert project.wait_until_settled()["data"] != before["data"]
 
 
