@@ -23,7 +23,7 @@ POSTGRES = """export PATH=/usr/lib/postgresql/15/bin:$$PATH
 [ -s $$PGDATA/PG_VERSION ] || { initdb --no-sync -A trust && echo 'host all all all trust' >>$$PGDATA/pg_hba.conf; }
 exec postgres -c 'listen_addresses=*' -c synchronous_commit="""
 TARANTOOL = """require("fio").mktree("/srv/space")
-box.cfg { listen = 3301, work_dir = "/srv/space", wal_mode = "%s", feedback_enabled = false }
+box.cfg { listen = 3301, work_dir = "/srv/space", %s, feedback_enabled = false }
 box.schema.user.grant("guest", "super", nil, nil, { if_not_exists = true })
 """
 
@@ -74,7 +74,9 @@ def write_nats(folder, syncs):
 
 def write_tarantool(folder, syncs):
     shutil.copy(EXAMPLES / "systems/tarantool/Dockerfile", folder)
-    (folder / "node.lua").write_text(TARANTOOL % ("fsync" if syncs else "write"))
+    # A power cut can truncate an unsynced log. Tarantool then refuses to start unless forced, so no final read would show the loss.
+    settings = 'wal_mode = "fsync"' if syncs else 'wal_mode = "write", force_recovery = true'
+    (folder / "node.lua").write_text(TARANTOOL % settings)
     (folder / "tarantool.toml").write_text('data = "/srv/space"\n' + (EXAMPLES / "systems/tarantool.toml").read_text())
     write_compose(folder, {"db": {"build": "."}})
     return ["tarantool.toml", "--healthy", "3", "--time-limit", "25"]
