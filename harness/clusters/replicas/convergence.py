@@ -107,6 +107,10 @@ class ConvergenceResult(msgspec.Struct):
                 del self.shrank[MAX_DROPS:]
             _add_point(series, begun_s, size)
 
+    def to_dict(self) -> dict[str, Any]:
+        """Return the fields as JSON data. A value that JSON lacks, from a target's dump, becomes text."""
+        return dict(msgspec.to_builtins(self, enc_hook=str))
+
 
 class ConvergenceMonitor:
     """Compares the replicas during a run. Run `watch` alongside the load, pass nemesis operations to `observe`, then `conclude`."""
@@ -182,12 +186,12 @@ class ConvergenceMonitor:
         result = self.result
         if not self.waited_for and (large := self._find_large_nodes()):
             result.silent = dict.fromkeys(large, TOO_LARGE_REASON)
-            return msgspec.to_builtins(result, enc_hook=str)  # type: ignore[no-any-return]
+            return result.to_dict()
         differences = await self._compare(LAST_DUMP_TIMEOUT_S)
         result.still, result.still_keys = sum(len(each.entries) for each in differences), len(differences)
         result.unchanged_s = round(self.still_s, 2) if differences else 0.0
         result.examples = [each.truncate(MAX_LIST_ELEMENTS) for each in differences[:MAX_EXAMPLES]]
-        return msgspec.to_builtins(result, enc_hook=str)  # type: ignore[no-any-return]
+        return result.to_dict()
 
     def _find_large_nodes(self) -> list[str]:
         """Return the nodes that held more than MAX_ENTRIES entries in the last comparison."""
