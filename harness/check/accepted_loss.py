@@ -40,7 +40,7 @@ UNDIVIDED = Reason(
 )
 MAYBE_WITHOUT_FAULT = Reason(
     UNDECIDED,
-    "writes may have been lost without a fault, and only a fault may lose writes",
+    "writes may have been lost without a fault, and the accepted loss covers only what a fault loses",
     hint="let the load run for longer before the first fault, with --healthy",
 )
 
@@ -113,7 +113,7 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
         types = rest.broken or list(rest.counts)
         example = next((anomaly.message for anomaly in rest.anomalies if anomaly.type in types), "")
         return _reject(verdict, f"that loss is accepted, but it does not explain {_count_types(rest, types)}", example)
-    doubt = _explain_undivided(excessive) if excessive else doubt_count(verdict) or _doubt_limits(stretches, limits_s)
+    doubt = _doubt_excess(excessive) or doubt_count(verdict) or _doubt_limits(stretches, limits_s)
     doubt = doubt or _doubt_age(case, losing, losses) or _doubt_length(case, losses)
     if doubt:
         return Verdict("unknown", reasons=[doubt], facts=verdict.facts, at_end=verdict.at_end)
@@ -156,8 +156,10 @@ def _explain_excess(row: FaultCost) -> str:
     return f"{format_upper_bound(row.loss_s or 0.0)} s of writes is over the accepted loss of {row.max_loss_s:g} s"
 
 
-def _explain_undivided(stretches: Sequence[Stretch]) -> Reason:
-    """Return why losses that are over the limits of their likeliest causes may still be acceptable."""
+def _doubt_excess(stretches: Sequence[Stretch]) -> Reason | None:
+    """Return why losses that are over the limits of their likeliest causes may still be acceptable, or None if there are none."""
+    if not stretches:
+        return None
     has_no_cause = any(loss.injection is None for stretch in stretches for loss in stretch.losses)
     return MAYBE_WITHOUT_FAULT if has_no_cause else UNDIVIDED
 

@@ -147,6 +147,11 @@ def test_a_loss_that_may_need_no_fault_is_not_accepted_because_it_would_fit_a_fa
     assert "without a fault" in results.reason
 
 
+def test_the_same_loss_is_invalid_if_the_load_runs_for_longer_before_the_fault(tmp_path):
+    run = SimulatedRun().inject("partition", 15.8, 19, **isolate("n1")).add_load(lambda at, *_: LOSE if 3 <= at < 5 else None)
+    assert sb.check(run.store(tmp_path / "run"), max_loss="10s").results.valid is False
+
+
 def test_a_fault_that_ended_just_before_the_first_lost_write_has_no_share_in_a_later_crash(tmp_path):
     run = SimulatedRun().inject("kill", 3, 4, nodes=["n2"], rejoins={"n2": 4}).inject("kill", 10, 12, nodes=NODES)
     run.add_load(lambda at, *_: LOSE if 4.2 <= at < 10 else REFUSE if 10 <= at < 12 else None).finish()
