@@ -2,7 +2,7 @@
 
 Each has a case.toml with these keys. In commands, {project} stands for the project's name.
 
-arguments  arguments of `splitbrain run --compose PROJECT`; $SECRET has the value of `secret`
+arguments  arguments of `splitbrain run --compose PROJECT`; `env:SECRET` in an option stands for the project's secret
 exit       the expected exit code
 finds      the anomalies that the results must include
 may_find   anomalies that appear only in some runs; with these, exit code 1 is also accepted
