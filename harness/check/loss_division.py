@@ -17,11 +17,13 @@ from typing import NamedTuple
 
 from splitbrain.harness.check.causes import get_effect
 from splitbrain.harness.check.fault_costs import FaultLoss, measure_loss
+from splitbrain.harness.check.losses import MIN_BURST_PAUSE_NS
 from splitbrain.harness.check.windows import Suspect
 from splitbrain.harness.core.fault_costs import FaultCost
 
 MAX_PAUSE_S = 1.0  # lost writes that are this close to each other may be one loss, and faults that are this close cause one failover
 MAX_SPACING_S = 0.25  # a longer time without any acknowledgement ends a span, since no fault need answer for it
+MAX_HIDDEN_PAUSE_S = MIN_BURST_PAUSE_NS / 1e9  # a span may contain a time of this length in which no write was lost
 Span = tuple[float, float]
 
 
@@ -47,15 +49,19 @@ class Stretch(NamedTuple):
     def may_fit(self) -> bool:
         """Return whether the lost writes can be divided among the culprits in turn, so that each stays within its limit."""
         remaining, unused = self.spans, list(self.culprits)
+        last_s = max(to_s for _, to_s in self.spans)
         # A culprit that can take a write can take any later one too. So let the earliest one that can do so take as much as it may.
-        while remaining:
+        while True:
             culprit = next((each for each in unused if _can_take_first(each, remaining)), None)
             if culprit is None:
                 return False
             unused.remove(culprit)
             end_s = round(remaining[0][0] + culprit.limit_s, 3)
-            remaining = [(max(from_s, end_s), to_s) for from_s, to_s in remaining if to_s > end_s]
-        return True
+            if end_s >= last_s:
+                return True
+            # The next share need not begin where this one ends, but it must include the last write.
+            next_s = min(round(end_s + MAX_HIDDEN_PAUSE_S, 3), last_s)
+            remaining = [(max(from_s, next_s), to_s) for from_s, to_s in remaining if to_s >= next_s]
 
     def may_exceed(self) -> bool:
         """Return whether a failover would be over its own limit if it had lost all of the writes."""

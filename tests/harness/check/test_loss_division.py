@@ -13,6 +13,7 @@ from splitbrain.harness.core.verdict import Loss
 from testkit.checkers.histories_failovers import Failover, draw_failovers, simulate_failovers
 
 MARGIN_S = 0.5  # the load is too sparse to show a loss's length more exactly
+LATENCY_S = 0.01  # of a simulated write
 
 
 def check(folder, failovers, is_sampled, limits_s):
@@ -24,10 +25,10 @@ def draw(seed):
     return draw_failovers(rng), rng.random() < 0.7
 
 
-@pytest.mark.parametrize("seed", [0, 2, 6, 9, 12, 17, 29, 34, 45, 53, 64])
+@pytest.mark.parametrize("seed", [0, 2, 6, 9, 12, 17, 29, 34, 45, 53, 64, 84])
 def test_losses_within_their_limits_are_not_invalid(tmp_path, seed):
     failovers, is_sampled = draw(seed)
-    assert check(tmp_path, failovers, is_sampled, [each.loss_s + MARGIN_S for each in failovers]).valid is not False
+    assert check(tmp_path, failovers, is_sampled, [each.loss_s + LATENCY_S for each in failovers]).valid is not False
 
 
 @pytest.mark.parametrize("seed", [37, 122, 133, 134])
@@ -55,6 +56,9 @@ def failover(start_s, limit_s):
     [
         pytest.param([(3, 24)], [failover(3, 10.5), failover(13, 10.5)], True, id="equal shares"),
         pytest.param([(3, 24)], [failover(3, 10), failover(13, 10)], False, id="too long for both"),
+        pytest.param([(3, 24)], [failover(3, 10.3), failover(13, 10.3)], True, id="a short pause between the shares"),
+        pytest.param([(3, 13.2)], [failover(3, 10)], False, id="no pause hides the last write"),
+        pytest.param([(3, 13.2)], [failover(3, 10), failover(13, 0)], False, id="nor does a fault without a limit"),
         pytest.param([(3, 24)], [failover(3, 6), failover(20, 15)], True, id="a failover loses earlier writes"),
         pytest.param([(3, 24)], [failover(3, 6), Culprit(20, 15, is_failover=False)], False, id="another fault does not"),
         pytest.param([(3, 24)], [failover(3, 20), Culprit(20, 15, is_failover=False)], True, id="but it may lose later ones"),
