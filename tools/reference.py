@@ -84,6 +84,7 @@ def format_faults() -> Iterator[str]:
     yield from _format_sections(_format_module_docstrings(classes), _collect_options(classes))
     yield "## Schedules"
     yield "Select a shipped schedule with `--schedule NAME`."
+    yield "A *crash* in a description is a power cut or a kill, as the schedule's lines and the cluster allow. The verdict names the fault."
     yield format_table(
         ("name", "description"), ((f"`{name}`", escape(text)) for name, text in sorted(find("schedules", "shipped")().items()))
     )
