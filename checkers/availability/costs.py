@@ -131,6 +131,13 @@ def _describe_occasion(run: Run, faults: Sequence[FaultInterval]) -> str:
     return _join_phrases(clauses, " and " if period_count == 1 else " and then ")
 
 
+def _missed_primary(run: Run, faults: Sequence[FaultInterval]) -> bool:
+    """Return whether one of these faults was meant for the primary, in a run in which no node ever claimed that role."""
+    if run.terms or run.node_count == 1:
+        return False
+    return any(isinstance(fault.value, dict) and fault.value.get("target") == "primary-or-one" for fault in faults)
+
+
 def _name_after_episode(cost: FaultCost, run: Run, group: Group) -> None:
     """Rename a row whose faults all belong to one play of an episode. That name says more than one of many faults."""
     injections = set(cost.ops)
@@ -142,6 +149,8 @@ def _name_after_episode(cost: FaultCost, run: Run, group: Group) -> None:
         return
     share = "" if all(fault.invoked in injections for fault in play.faults) else "part of "
     cost.says = next((str(event.get("says", "")) for event in run.events[EPISODE_EVENT] if event["name"] == play.name), "")
+    if cost.says and _missed_primary(run, play.faults):
+        cost.says += " (no primary was known, so a random node stood in for it)"
     if not cost.steps:  # its few faults say more, but the rows of one episode must be recognisable as such
         if share:
             cost.fault += f" in episode {play.name}"

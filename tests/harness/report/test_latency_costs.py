@@ -112,6 +112,17 @@ def test_every_row_of_an_episode_names_it_and_the_verdict_says_what_it_does(tmp_
     assert "a deposed primary returns" in str(verdict) and "a deposed primary returns" in build_cost_table(verdict.results).steps[0]
 
 
+@pytest.mark.parametrize(
+    ("primaries", "target", "has_remark"), [([], "primary-or-one", True), (["n2"], "primary-or-one", False), ([], "one", False)]
+)
+def test_an_episode_says_if_a_random_node_stood_in_for_the_primary(tmp_path, primaries, target, has_remark):
+    says = "the primary is paused"
+    run = SimulatedRun().emit(0, "primary-changed", primaries=primaries).emit(2, "episode", name="freeze", says=says, T=1)
+    run.inject("pause", 3, 5, nodes=["n2"], episode="freeze", target=target)
+    [row] = sb.check(run.add_load(lambda *_: None).store(tmp_path / "run")).results.availability
+    assert row.says.startswith(says) and (row.says != says) is has_remark
+
+
 def simulate_application():
     """The database is down from 5 to 11 s, and the application until 15 s."""
     run = SimulatedRun().inject("partition", 5, 12, rejoins={"n1": 14}, **isolate("n1")).inject("delay", 20, 25, nodes=["n2"])
