@@ -147,6 +147,12 @@ def test_a_loss_that_may_need_no_fault_is_not_accepted_because_it_would_fit_a_fa
     assert "without a fault" in results.reason
 
 
+def test_a_loss_between_two_failovers_does_not_ask_for_more_load_before_them(tmp_path):
+    run = partition_primary(rejoined=13.5).inject("partition", 10, 16, rejoins={"n2": 24}, **isolate("n2"))
+    results = lose_and_check(run, tmp_path, "11s", missed_at=None)
+    assert results.valid == "unknown" and "--healthy" not in results.reason
+
+
 def test_the_same_loss_is_invalid_if_the_load_runs_for_longer_before_the_fault(tmp_path):
     run = SimulatedRun().inject("partition", 15.8, 19, **isolate("n1")).add_load(lambda at, *_: LOSE if 3 <= at < 5 else None)
     assert sb.check(run.store(tmp_path / "run"), max_loss="10s").results.valid is False

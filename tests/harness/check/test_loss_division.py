@@ -64,6 +64,7 @@ def failover(start_s, limit_s):
         pytest.param([(3, 24)], [failover(3, 20), Culprit(20, 15, is_failover=False)], True, id="but it may lose later ones"),
         pytest.param([(3, 4), (10, 15)], [failover(3, 5), failover(12, 5)], True, id="surviving writes take no share"),
         pytest.param([(3, 12)], [failover(8.5, 5), failover(11, 5)], False, id="a failover spares no writes just before it"),
+        pytest.param([(3, 24), (5, 6)], [failover(3, 10)], False, id="one span within another"),
         pytest.param([(3, 4)], [failover(20, 5)], False, id="old writes"),
         pytest.param([(3, 3)], [failover(3, 0)], False, id="no accepted loss"),
         pytest.param([(3, 24)], [failover(3, 21), failover(13, 0)], True, id="a fault may have lost nothing"),

@@ -115,6 +115,7 @@ def test_a_node_that_the_survey_found_to_store_nothing_is_not_compared(tmp_path,
     run_set_workload(tmp_path, WithArbiter, LaggingDatabase(0), final_wait=0.1, admission=Admission(without_data=without_data))
     [compared] = [event for event in read_events(tmp_path / "events.jsonl") if event["event"] == "convergence"]
     assert (bool(compared["still"]), compared["silent"]) == (differs, {})
+    assert not [event for event in read_events(tmp_path / "events.jsonl") if event["event"] == "untested" and "n3" in event["says"]]
 
 
 def test_holders_may_return_the_nodes_that_it_was_given():

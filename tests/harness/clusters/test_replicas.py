@@ -1,6 +1,7 @@
 """Comparing replicas: differences match their definition, unresponsive nodes time out, and convergence after a heal is measured."""
 
 import asyncio
+import json
 import random
 import threading
 
@@ -173,6 +174,17 @@ class SlowClient(Client):
 async def test_the_last_comparison_waits_for_dumps_that_are_too_slow_during_the_load():
     told = await FakeRun({"n1": {"a": 2}, "n2": {"a": 2}, "n3": {"a": 1}}, client=SlowClient).looks.conclude()
     assert (told["silent"], told["still"]) == ({}, 1)
+
+
+async def test_a_comparison_during_the_load_does_not_wait_for_slow_dumps():
+    run = FakeRun({node.name: {"a": 1} for node in NODES}, client=SlowClient)
+    await run.look(1)
+    assert set(run.looks.silent) == {"n1", "n2", "n3"}
+
+
+async def test_the_result_has_text_for_a_value_that_json_lacks():
+    told = await FakeRun({"n1": {"a": 1j}, "n2": {"a": 2j}, "n3": {"a": 2j}}).looks.conclude()
+    assert told["still"] == 1 and "1j" in json.dumps(told)
 
 
 async def test_heal_counts_only_when_no_fault_is_active():

@@ -123,6 +123,16 @@ def test_an_episode_says_if_a_random_node_stood_in_for_the_primary(tmp_path, pri
     assert row.says.startswith(says) and (row.says != says) is has_remark
 
 
+def test_one_fault_for_the_primary_is_enough_for_that_remark(tmp_path):
+    says = "the primary is paused on slow links"
+    run = (
+        SimulatedRun().emit(2, "episode", name="freeze", says=says, T=1).inject("delay", 3, 6, nodes=NODES, episode="freeze", target="all")
+    )
+    run.inject("pause", 3.5, 5, nodes=["n2"], episode="freeze", target="primary-or-one")
+    rows = sb.check(run.add_load(lambda *_: None).store(tmp_path / "run")).results.availability
+    assert rows and all(row.says.startswith(says) and row.says != says for row in rows)
+
+
 def simulate_application():
     """The database is down from 5 to 11 s, and the application until 15 s."""
     run = SimulatedRun().inject("partition", 5, 12, rejoins={"n1": 14}, **isolate("n1")).inject("delay", 20, 25, nodes=["n2"])
