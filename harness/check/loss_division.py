@@ -48,6 +48,11 @@ class Stretch(NamedTuple):
 
     def may_fit(self) -> bool:
         """Return whether the lost writes can be divided among the culprits in turn, so that each stays within its limit."""
+        # A pause is not always the better choice: it can push a share into a span that its culprit cannot take.
+        return self._fits_with_pauses(0.0) or self._fits_with_pauses(MAX_HIDDEN_PAUSE_S)
+
+    def _fits_with_pauses(self, pause_s: float) -> bool:
+        """Return whether the shares fit if no write was lost for this long after each of them."""
         remaining, unused = self.spans, list(self.culprits)
         last_s = max(to_s for _, to_s in self.spans)
         # A culprit that can take a write can take any later one too. So let the earliest one that can do so take as much as it may.
@@ -59,9 +64,8 @@ class Stretch(NamedTuple):
             end_s = round(remaining[0][0] + culprit.limit_s, 3)
             if end_s >= last_s:
                 return True
-            # The next share need not begin where this one ends, but it must include the last write.
-            next_s = min(round(end_s + MAX_HIDDEN_PAUSE_S, 3), last_s)
-            remaining = [(max(from_s, next_s), to_s) for from_s, to_s in remaining if to_s >= next_s]
+            next_s = min(round(end_s + pause_s, 3), last_s)  # no pause hides the last write
+            remaining = [(max(from_s, next_s), to_s) for from_s, to_s in remaining if to_s > end_s and to_s >= next_s]
 
     def may_exceed(self) -> bool:
         """Return whether a failover would be over its own limit if it had lost all of the writes."""

@@ -47,6 +47,11 @@ def test_a_failover_answers_for_losses_that_begin_after_it_and_outlast_the_rejoi
     assert [(bool(row.ops), row.lost_in_doubt) for row in results.availability if row.lost] == [(True, 0)]
 
 
+def test_shares_that_fit_only_without_a_pause_are_not_invalid(tmp_path):
+    failovers = [Failover("n1", 6, 8, 8.5, 6, 10), Failover("n2", 14.7, 16, 16.5, 10, 13.85), Failover("n3", 19, 21, 21.5, 14.4, 21)]
+    assert check(tmp_path, failovers, False, [4.01, 4.01, 7]).valid == "unknown"
+
+
 def failover(start_s, limit_s):
     return Culprit(start_s, limit_s, is_failover=True)
 
