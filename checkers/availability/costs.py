@@ -135,7 +135,8 @@ def _missed_primary(run: Run, faults: Sequence[FaultInterval]) -> bool:
     """Return whether one of these faults was meant for the primary, in a run in which no node ever claimed that role."""
     if run.terms or run.node_count == 1:
         return False
-    return any(isinstance(fault.value, dict) and fault.value.get("target") == "primary-or-one" for fault in faults)
+    selectors = [str(fault.value.get("target")) for fault in faults if isinstance(fault.value, dict)]
+    return any("primary-or-one" in selector.split() for selector in selectors)
 
 
 def _name_after_episode(cost: FaultCost, run: Run, group: Group) -> None:

@@ -113,7 +113,8 @@ def test_every_row_of_an_episode_names_it_and_the_verdict_says_what_it_does(tmp_
 
 
 @pytest.mark.parametrize(
-    ("primaries", "target", "has_remark"), [([], "primary-or-one", True), (["n2"], "primary-or-one", False), ([], "one", False)]
+    ("primaries", "target", "has_remark"),
+    [([], "primary-or-one", True), ([], "primary-or-one of others of lag", True), (["n2"], "primary-or-one", False), ([], "one", False)],
 )
 def test_an_episode_says_if_a_random_node_stood_in_for_the_primary(tmp_path, primaries, target, has_remark):
     says = "the primary is paused"
