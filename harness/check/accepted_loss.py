@@ -41,7 +41,7 @@ UNDIVIDED = Reason(
 MAYBE_WITHOUT_FAULT = Reason(
     UNDECIDED,
     "writes may have been lost without a fault, and the accepted loss covers only what a fault loses",
-    hint="let the load run for longer before the first fault, with --healthy",
+    hint="let the load run for longer before the first fault, with --healthy, and between the faults",
 )
 
 
