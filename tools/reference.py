@@ -84,7 +84,10 @@ def format_faults() -> Iterator[str]:
     yield from _format_sections(_format_module_docstrings(classes), _collect_options(classes))
     yield "## Schedules"
     yield "Select a shipped schedule with `--schedule NAME`."
-    yield "A *crash* in a description is a power cut or a kill, as the schedule's lines and the cluster allow. The verdict names the fault."
+    yield (
+        "A description tells the intent. If the cluster does not allow a fault, its line's `fallback` may replace it, "
+        "such as a kill for a power cut, or leave it out. The verdict lists the faults that were injected."
+    )
     yield format_table(
         ("name", "description"), ((f"`{name}`", escape(text)) for name, text in sorted(find("schedules", "shipped")().items()))
     )
