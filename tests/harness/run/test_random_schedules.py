@@ -45,6 +45,7 @@ SAFE_SETTINGS = {
 EXCLUDED_FAULTS = {  # the locks assume bounded clock skew; the shop needs a majority of correct clocks when an instance starts
     "locks with a margin": {"clock"},
     "fencing tokens": {"clock"},
+    "removable sets": {"clock"},  # timestamps order an add and a remove; the observed-remove sets do without them
     SHOP: {"clock"},
 }
 CONDITIONAL_SCHEDULE = """
