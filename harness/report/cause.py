@@ -372,8 +372,8 @@ def _describe_other_cases(example: Example, results: Results) -> str:
         return f"{example.before} of {cases} happened before the first fault, {WITHOUT_FAULTS}"
     if without_fault_count:
         return f"{without_fault_count} of {cases} happened while no fault was active"
-    common_kinds = [kind for kind, count in example.during.items() if count == example.of]
-    return f"each of {cases} coincided with {_name_fault(common_kinds[0])}" if common_kinds else ""
+    common_kinds = sorted(kind for kind, count in example.during.items() if count == example.of)
+    return f"each of {cases} coincided with {' and '.join(map(_name_fault, common_kinds))}" if common_kinds else ""
 
 
 def _describe_stale_reads(results: Results) -> str:

@@ -93,6 +93,12 @@ def test_a_sample_of_violations_is_called_one(count, cases):
     assert cause.endswith(f"each of {cases} coincided with a pause fault")
 
 
+def test_every_fault_that_the_violations_have_in_common_is_named():
+    example = Example("G1c", (None, 2.0), happened=Happened(faults=["pause of n1"]), during={"fds": 3, "clock": 3, "kill": 2}, of=3)
+    cause = summarize(Anomaly("G1c", "m"), counts={"G1c": 3}, example=example)["likely cause"]
+    assert [kind for kind in ("fds", "clock", "kill") if kind in cause] == ["fds", "clock"]
+
+
 def test_a_count_of_nonlinearizable_keys_is_not_given_to_a_kind():
     stale = Anomaly("nonlinearizable", "m", kind="stale-read")
     fields = {"counts": {"nonlinearizable": 17}, "at_end": [AtEnd("keys", 32, late_reads=2)]}
