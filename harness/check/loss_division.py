@@ -55,7 +55,7 @@ class Stretch(NamedTuple):
         """Return whether the shares fit if no write was lost for this long after each of them."""
         remaining, unused = self.spans, list(self.culprits)
         last_s = max(to_s for _, to_s in self.spans)
-        # A culprit that can take a write can take any later one too. So let the earliest one that can do so take as much as it may.
+        # Greedy: the earliest culprit that can take the first write takes as much as it may.
         while True:
             culprit = next((each for each in unused if _can_take_first(each, remaining)), None)
             if culprit is None:
@@ -65,7 +65,8 @@ class Stretch(NamedTuple):
             if end_s >= last_s:
                 return True
             next_s = min(round(end_s + pause_s, 3), last_s)  # no pause hides the last write
-            remaining = [(max(from_s, next_s), to_s) for from_s, to_s in remaining if to_s > end_s and to_s >= next_s]
+            untaken = [(from_s, to_s) for from_s, to_s in remaining if to_s > end_s]
+            remaining = [(max(from_s, next_s), to_s) for from_s, to_s in untaken if to_s >= next_s]
 
     def may_exceed(self) -> bool:
         """Return whether a failover would be over its own limit if it had lost all of the writes."""
