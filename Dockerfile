@@ -25,7 +25,7 @@ RUN if [ -f /source/build-ca.crt ]; then export PIP_CERT=/source/build-ca.crt; f
     && /opt/splitbrain/bin/pip install --quiet --no-cache-dir --disable-pip-version-check "/source[${EXTRAS}]"
 # A release's source has its kernels already. From any other this takes a few minutes; `--build-arg KERNELS=` skips it.
 ARG KERNELS=yes
-RUN if [ -n "${KERNELS}" ]; then /opt/splitbrain/bin/python -m splitbrain.harness.check.prepare_kernels; fi
+RUN if [ -n "${KERNELS}" ]; then /opt/splitbrain/bin/python -m splitbrain.harness.check.jobs.prepare_kernels; fi
 
 FROM runtime AS splitbrain
 COPY --from=build /opt/splitbrain /opt/splitbrain

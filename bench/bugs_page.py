@@ -15,7 +15,7 @@ from recordings import CASES as RECORDED
 from recordings import judge_finding
 from validation import FIGURES
 
-from splitbrain.harness.check.findings import RISKY, read_findings
+from splitbrain.harness.check.known.findings import RISKY, read_findings
 from splitbrain.harness.experiments.track import read_track_results
 from splitbrain.targets import FINDINGS
 

@@ -37,7 +37,7 @@ from peer_histories import make_cas, make_kv, make_txns
 from peers import MILLION, Row, ensure_files
 from validation import FIGURES, TOP, describe_commit
 
-from splitbrain.harness.check.background_compiler import LOCK_FILE
+from splitbrain.harness.check.jobs.background_compiler import LOCK_FILE
 
 KINDS = {"kv": (make_kv, ("--as", "register")), "cas": (make_cas, ()), "list-append": (partial(make_txns, "append"), ())}
 SIZES = (10_000, 100_000, MILLION)

@@ -23,7 +23,7 @@ from sweep_cluster import with_cluster
 from sweep_systems import System, start_as_usual, use_conda, use_debian_13
 from validation import TOP, Validation, read_int_option, select_cases
 
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.history.read import read_history

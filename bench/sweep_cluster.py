@@ -26,7 +26,7 @@ from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.target import Access, Node, Target
 from splitbrain.harness.core.readiness import await_ready, retry_hook
 from splitbrain.harness.run.orchestrator import _Orchestrator
-from splitbrain.harness.run.setup import Setup, set_up
+from splitbrain.harness.run.planning.setup import Setup, set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.runs import create_run_folder
 

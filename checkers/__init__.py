@@ -1,8 +1,8 @@
 """The checkers: pure functions from a history to a verdict, with no I/O, clock or cluster.
 
-Every start of `splitbrain check` reads each checker's description (`MODELS` and `RUNS`, see harness/check/protocol.py) from the module that
-pyproject.toml names for it. To keep that fast, most checkers are packages: `__init__` holds the description and the names that its modules
-share, and the code is imported only when it is needed.
+Every start of `splitbrain check` reads each checker's description (`MODELS` and `RUNS`, see harness/check/interface/protocol.py) from the
+module that pyproject.toml names for it. To keep that fast, most checkers are packages: `__init__` holds the description and the names that
+its modules share, and the code is imported only when it is needed.
 """
 
 from __future__ import annotations

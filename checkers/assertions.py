@@ -12,8 +12,8 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from splitbrain.harness.check.inside import ASSERTIONS_RUN, FAILED_ASSERTION
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.inside import ASSERTIONS_RUN, FAILED_ASSERTION
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.util.formatting import format_count, shorten
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from splitbrain.harness.check.assumptions import format_option
-from splitbrain.harness.check.parse_cache import cached_parser
-from splitbrain.harness.check.protocol import Otherwise
+from splitbrain.harness.check.interface.protocol import Otherwise
+from splitbrain.harness.check.safeguards.assumptions import format_option
+from splitbrain.harness.check.witnesses.parse_cache import cached_parser
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.arrays.codes import number_codes

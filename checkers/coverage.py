@@ -29,11 +29,11 @@ from splitbrain.checkers.enough_ops import find_missing_ops
 from splitbrain.checkers.exercised import MORE_LOAD_HINT, NEVER, find_workload_gaps
 from splitbrain.checkers.gaps import Gap
 from splitbrain.checkers.provoked import assume_declared, find_fault_gaps
-from splitbrain.harness.check.failovers import find_all_failovers
-from splitbrain.harness.check.idle_faults import NOT_MEASURED, describe_idle_fault
-from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
-from splitbrain.harness.check.operator_commands import COMMAND, explain_untested_commands, list_commands
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.timeline.failovers import find_all_failovers
+from splitbrain.harness.check.timeline.idle_faults import NOT_MEASURED, describe_idle_fault
+from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals
+from splitbrain.harness.check.timeline.operator_commands import COMMAND, explain_untested_commands, list_commands
 from splitbrain.harness.clusters.backends.crash_states import list_crash_states
 from splitbrain.harness.clusters.backends.damaged_files import damaged_in
 from splitbrain.harness.core.aliases import format_exclusions, format_name_list

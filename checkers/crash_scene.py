@@ -9,8 +9,14 @@ from collections.abc import Sequence
 from functools import cached_property
 
 from splitbrain.checkers.process_ends import BURST_NS, SECOND, Event
-from splitbrain.harness.check.intervals import SILENCING_KINDS, FaultInterval, fault_intervals, get_affected_nodes, get_struck_nodes
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.timeline.intervals import (
+    SILENCING_KINDS,
+    FaultInterval,
+    fault_intervals,
+    get_affected_nodes,
+    get_struck_nodes,
+)
 from splitbrain.harness.core.behind import PROBED_EVENT, list_application_nodes
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import OK

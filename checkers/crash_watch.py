@@ -15,7 +15,7 @@ from splitbrain.checkers.crash_signs import Death, Sign
 from splitbrain.checkers.crashes import CrashEvidence
 from splitbrain.checkers.process_ends import MAX_SIGNS, SECOND, ProcessEnd, read_signs
 from splitbrain.checkers.unexpected_exit import summarize_crashes
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.logs import ServiceLines
 

@@ -14,8 +14,8 @@ from splitbrain.checkers.crash_rulings import FINDINGS, Ruling, rule_on_ends
 from splitbrain.checkers.crash_scene import CrashScene
 from splitbrain.checkers.crash_signs import Death, Sign
 from splitbrain.checkers.process_ends import BURST_NS, CRASH, MAX_AGE_NS, RECENT_NS, ProcessEnd, list_process_ends, read_signs
-from splitbrain.harness.check.dead_answers import EXIT_EVENTS
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.safeguards.dead_answers import EXIT_EVENTS
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.logs import PlacedLine

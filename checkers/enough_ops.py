@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 
 from splitbrain.checkers.exercised import MORE_LOAD_HINT, NEVER, has_fixed_load, nodes_without_final
 from splitbrain.checkers.gaps import Gap
-from splitbrain.harness.check.intervals import SILENCING_KINDS, FaultInterval, get_struck_nodes
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.timeline.intervals import SILENCING_KINDS, FaultInterval, get_struck_nodes
 from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.core.protocols.checker_spec import Require
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions

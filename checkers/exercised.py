@@ -12,8 +12,8 @@ from itertools import islice
 from typing import Any
 
 from splitbrain.checkers.gaps import Gap, describe_gap
-from splitbrain.harness.check.final_refusals import find_excused_followers
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.final_reads.final_refusals import find_excused_followers
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.not_leader import LEADER_READS_EVENT
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition, default_conditions

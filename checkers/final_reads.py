@@ -10,8 +10,8 @@ from collections.abc import Iterable, Sequence
 from typing import Protocol, TypeVar
 
 from splitbrain.checkers.models import load_model_table
-from splitbrain.harness.check.doubts import PRINTED_HINT
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.safeguards.doubts import PRINTED_HINT
 from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.history.history import History
 

@@ -14,7 +14,7 @@ from functools import partial
 from typing import ClassVar
 
 from splitbrain.checkers.findings import Findings
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, Verdict

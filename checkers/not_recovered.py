@@ -18,9 +18,9 @@ from typing import Any, ClassVar
 
 from splitbrain.checkers.crash_rulings import FINDINGS
 from splitbrain.checkers.crashes import CrashEvidence
-from splitbrain.harness.check.final_wait import FINAL_CUT_EVENT
-from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, format_fault_phrase, get_struck_nodes
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.final_reads.final_wait import FINAL_CUT_EVENT
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals, format_fault_phrase, get_struck_nodes
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
 from splitbrain.harness.core.overload import OVERLOAD_HINT, is_wait_spoiled

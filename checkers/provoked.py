@@ -13,9 +13,9 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from splitbrain.checkers.exercised import NEVER
 from splitbrain.checkers.gaps import Gap, describe_gap
-from splitbrain.harness.check.failovers import find_all_failovers, may_hide_failovers
-from splitbrain.harness.check.intervals import FaultInterval, get_affected_nodes
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.timeline.failovers import find_all_failovers, may_hide_failovers
+from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Failover, FaultCondition, Interruption, Progress, Recovery
 from splitbrain.harness.history.history import History

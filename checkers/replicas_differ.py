@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.check.differing_replicas import describe_differing_replicas
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.final_reads.differing_replicas import describe_differing_replicas
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History

@@ -1,12 +1,13 @@
 """The operations of every built-in model: which argument and which result each may have.
 
-harness/check/signature.py defines the notation, and harness/check/conform.py enforces it. An `Operation` with only an argument is an
-update, and one with only a result is a query. tests/checkers/test_every_field.py shows that each field that is allowed here is also used.
+harness/check/interface/signature.py defines the notation, and harness/check/interface/conform.py enforces it. An `Operation` with only an
+argument is an update, and one with only a result is a query. tests/checkers/test_every_field.py shows that each field that is allowed here
+is also used.
 """
 
 from __future__ import annotations
 
-from splitbrain.harness.check.signature import (
+from splitbrain.harness.check.interface.signature import (
     ANY,
     BOOLEAN,
     INTEGER,

@@ -16,7 +16,7 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.arrays.columns import TYPES

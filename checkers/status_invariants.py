@@ -15,9 +15,9 @@ from typing import Any, ClassVar, NamedTuple
 import msgspec
 
 from splitbrain.checkers.status_series import NodeSeries, Series, divide_samples, get_boot
-from splitbrain.harness.check.inside import BROKEN_INVARIANT, STATUS_RUN
-from splitbrain.harness.check.intervals import fault_intervals
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.inside import BROKEN_INVARIANT, STATUS_RUN
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.timeline.intervals import fault_intervals
 from splitbrain.harness.core.protocols.status import BOOT, GROUP, RULES_EVENT, Declared, Rule, StatusSample, explain_wrong_type
 from splitbrain.harness.core.util.formatting import format_count, shorten
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict

@@ -17,9 +17,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import Any, NamedTuple
 
-from splitbrain.harness.check.causes import get_effect
-from splitbrain.harness.check.discarded_data import DATA_DISCARDED, REPORT_DELAY_NS
-from splitbrain.harness.check.intervals import FaultInterval, format_fault_phrase, get_affected_nodes
+from splitbrain.harness.check.safeguards.discarded_data import DATA_DISCARDED, REPORT_DELAY_NS
+from splitbrain.harness.check.timeline.causes import get_effect
+from splitbrain.harness.check.timeline.intervals import FaultInterval, format_fault_phrase, get_affected_nodes
 from splitbrain.harness.core.protocols.status import BOOT, StatusSample
 
 Series = list[StatusSample]

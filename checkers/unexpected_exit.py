@@ -16,8 +16,8 @@ from splitbrain.checkers.crash_rulings import FINDINGS, STOPPING_NS, Ruling
 from splitbrain.checkers.crash_signs import Death
 from splitbrain.checkers.crashes import Crash, CrashEvidence
 from splitbrain.checkers.process_ends import CRASH, ProcessEnd
-from splitbrain.harness.check.intervals import format_fault_phrase
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.timeline.intervals import format_fault_phrase
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.overload import MEMORY, OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.util.formatting import shorten

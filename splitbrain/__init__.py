@@ -33,10 +33,10 @@ from splitbrain import forwarding
 if TYPE_CHECKING:
     from splitbrain.checkers.acts import Act as Act
     from splitbrain.checkers.invariant import Invariant as Invariant
-    from splitbrain.harness.check.causes import RunFaults as RunFaults
-    from splitbrain.harness.check.protocol import CheckContext as CheckContext
-    from splitbrain.harness.check.protocol import Checker as Checker
-    from splitbrain.harness.check.protocol import Model as Model
+    from splitbrain.harness.check.interface.protocol import CheckContext as CheckContext
+    from splitbrain.harness.check.interface.protocol import Checker as Checker
+    from splitbrain.harness.check.interface.protocol import Model as Model
+    from splitbrain.harness.check.timeline.causes import RunFaults as RunFaults
     from splitbrain.harness.core import generators as generators
     from splitbrain.harness.core.errors import Compacted as Compacted
     from splitbrain.harness.core.errors import Definite as Definite
@@ -119,9 +119,9 @@ _HOME = {
     "Access": "splitbrain.harness.core.protocols.target",
     "Act": "splitbrain.checkers.acts",
     "Anomaly": "splitbrain.harness.core.verdict",
-    "CheckContext": "splitbrain.harness.check.protocol",
-    "Checker": "splitbrain.harness.check.protocol",
-    "CheckerSpec": "splitbrain.harness.check.protocol",
+    "CheckContext": "splitbrain.harness.check.interface.protocol",
+    "Checker": "splitbrain.harness.check.interface.protocol",
+    "CheckerSpec": "splitbrain.harness.check.interface.protocol",
     "Client": "splitbrain.harness.core.protocols.capabilities",
     "ClockChange": "splitbrain.harness.core.protocols.fault_backend",
     "Compacted": "splitbrain.harness.core.errors",
@@ -146,7 +146,7 @@ _HOME = {
     "Judged": "splitbrain.harness.testing.calls",
     "UnsweptAction": "splitbrain.harness.core.protocols.maintenance",
     "Membership": "splitbrain.harness.core.protocols.target",
-    "Model": "splitbrain.harness.check.protocol",
+    "Model": "splitbrain.harness.check.interface.protocol",
     "NeverDecreases": "splitbrain.harness.core.protocols.status",
     "Node": "splitbrain.harness.core.protocols.target",
     "OBJECTS": "splitbrain.harness.core.protocols.promise",
@@ -163,11 +163,11 @@ _HOME = {
     "ReadAfterWrite": "splitbrain.harness.core.protocols.conditions",
     "Recipe": "splitbrain.harness.core.protocols.target",
     "Recovery": "splitbrain.harness.core.protocols.conditions",
-    "Require": "splitbrain.harness.check.protocol",
+    "Require": "splitbrain.harness.check.interface.protocol",
     "Result": "splitbrain.harness.core.protocols.capabilities",
     "Risk": "splitbrain.harness.core.fixes",
     "RunData": "splitbrain.harness.report.panel",
-    "RunFaults": "splitbrain.harness.check.causes",
+    "RunFaults": "splitbrain.harness.check.timeline.causes",
     "SameStateAtIndex": "splitbrain.harness.core.protocols.status",
     "Scenario": "splitbrain.harness.scenarios.scenario",
     "Seen": "splitbrain.harness.history.seen",

@@ -53,7 +53,7 @@ def entry() -> None:
 def _start_background_compiler() -> None:
     """Leave a process that compiles the kernels, if a check of this command was slow without them."""
     # A command that has not imported the module has checked nothing, and need not pay for the import.
-    if (module := sys.modules.get("splitbrain.harness.check.background_compiler")) is not None:
+    if (module := sys.modules.get("splitbrain.harness.check.jobs.background_compiler")) is not None:
         with contextlib.suppress(Exception, KeyboardInterrupt):  # the verdict is printed, so nothing may change the exit code
             module.start_if_requested()
 

@@ -19,8 +19,8 @@ from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.target import Access, Node, get_declared_options
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.run.client_worker import ClientWorker
-from splitbrain.harness.run.interpreter import Interpreter
+from splitbrain.harness.run.workers.client_worker import ClientWorker
+from splitbrain.harness.run.workers.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
 
 

@@ -2,7 +2,7 @@
 
 from xml.etree.ElementTree import fromstring
 
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.page.finding import build_finding

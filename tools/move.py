@@ -3,8 +3,8 @@
     ./dev move OLD NEW [OLD NEW ...]
     ./dev move FILE                     one pair on each line
 
-    ./dev move harness.run.live harness.run.progress        a module, or a package with all that is in it
-    ./dev move harness.run.live:LiveView ProgressView       a function, class or constant
+    ./dev move harness.run.step_runner harness.run.directed     a module, or a package with all that is in it
+    ./dev move harness.run.step_runner:StepRunner DirectedRun   a function, class or constant
 
 Names are written as they are before the change. Imports, references, entry points, and dotted names and file paths in any text file are
 updated. Names built at run time, quoted annotations and `X = X` in a class body are not, and comments inside a rewritten import are lost:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.check.protocol import known_models
+from splitbrain.harness.check.interface.protocol import known_models
 from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.harness.core.registry import find, list_registered
 from tools.reference_api import format_python_api

@@ -13,7 +13,7 @@ from splitbrain.harness.clusters.ssh.cluster import SshCluster
 from splitbrain.harness.clusters.url.backend import MECHANISMS as URL_MECHANISMS
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT
-from splitbrain.harness.run.fault_notices import EFFECTS_NEEDING_OWN_NODES
+from splitbrain.harness.run.preflight.fault_notices import EFFECTS_NEEDING_OWN_NODES
 from splitbrain.nemeses.delete import Delete
 from tools.reference_markdown import format_table
 

@@ -21,7 +21,7 @@ from splitbrain.checkers.availability.requests import Requests
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.scattered import find_scattered_outages
 from splitbrain.checkers.availability.spans import SECOND, to_seconds
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.durations import parse_limit, parse_max_outage
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.history import History

@@ -12,8 +12,8 @@ from splitbrain.checkers.availability.outages import MAX_PAUSE_NS, Measured, Ser
 from splitbrain.checkers.availability.probes import Probes
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import NEVER, SECOND, Span, join_spans, measure_within, to_seconds
-from splitbrain.harness.check.episodes import get_episode
-from splitbrain.harness.check.intervals import FaultInterval, describe_fault_clause, name_fault
+from splitbrain.harness.check.timeline.episodes import get_episode
+from splitbrain.harness.check.timeline.intervals import FaultInterval, describe_fault_clause, name_fault
 from splitbrain.harness.core.fault_costs import NO_FAULT, NO_FAULT_OCCASION, FaultCost, Outage
 from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT
 from splitbrain.harness.core.util.formatting import format_count

@@ -22,7 +22,7 @@ from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS, Measured, Ob
 from splitbrain.checkers.availability.requests import Ints, Requests
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import NEVER, SECOND, Span, to_seconds
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.fault_costs import NO_FAULT, FaultCost
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Reason, Verdict

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS, Measured
 from splitbrain.checkers.availability.spans import NEVER, Span
-from splitbrain.harness.check.intervals import FaultInterval, list_turns
+from splitbrain.harness.check.timeline.intervals import FaultInterval, list_turns
 
 
 @dataclass

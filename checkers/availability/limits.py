@@ -15,7 +15,7 @@ from splitbrain.checkers.availability.majority import Majority
 from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS, Measured, Service
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import SECOND, measure_within, to_seconds
-from splitbrain.harness.check.intervals import FaultInterval
+from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.overload import OVERLOAD_EVENT, OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.verdict import Reason

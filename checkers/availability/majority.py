@@ -16,7 +16,7 @@ from splitbrain.checkers.availability.groups import get_end
 from splitbrain.checkers.availability.outages import Measured
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import NEVER, Span, measure_within
-from splitbrain.harness.check.intervals import FaultInterval, get_affected_nodes
+from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes
 
 MIN_NODES = 3
 UNKNOWN_NODE = "?"  # what a fault affects if it names no node, as a command may

@@ -10,10 +10,10 @@ from splitbrain.checkers.availability.outages import Observation
 from splitbrain.checkers.availability.silences import list_silences
 from splitbrain.checkers.availability.spans import NEVER, SECOND, Span, join_spans
 from splitbrain.checkers.crashes import list_crashes
-from splitbrain.harness.check.episodes import list_plays
-from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
-from splitbrain.harness.check.primary_terms import find_primary_terms, list_primaries_at
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.timeline.episodes import list_plays
+from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals
+from splitbrain.harness.check.timeline.primary_terms import find_primary_terms, list_primaries_at
 from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.service import WRITES_HELD
 from splitbrain.harness.core.urls import URL_CLUSTER

@@ -9,7 +9,7 @@ import numpy as np
 
 from splitbrain.checkers.availability.requests import Requests
 from splitbrain.checkers.availability.spans import NEVER, Span, join_spans
-from splitbrain.harness.check.intervals import FaultInterval, get_affected_nodes
+from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes
 
 SILENCING_KINDS = ("pause", "kill", "stop", "power")
 

@@ -13,7 +13,7 @@ from splitbrain.checkers.bank import NEGATIVE, NIL, TOTAL, UNEXPECTED
 from splitbrain.checkers.findings import Findings
 from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.samples import take_sample
-from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History

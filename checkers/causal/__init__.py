@@ -17,7 +17,7 @@ Source: Jepsen's causal register (FaunaDB, MongoDB), which assumes that crashed 
 from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
-from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.check.interface.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 OPS = ("read-init", "read", "write")

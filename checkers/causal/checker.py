@@ -12,7 +12,7 @@ from splitbrain.checkers.causal import OPS
 from splitbrain.checkers.findings import Findings, unknown_without_real_time
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.txns import JsonValue, format_value, to_hashable, to_json_value
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import FAIL, INFO
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History

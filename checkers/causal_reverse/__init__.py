@@ -13,7 +13,7 @@ Source: Jepsen's causal-reverse (YugabyteDB, CockroachDB).
 from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
-from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.check.interface.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 REVERSE, PHANTOM = "causal-reverse", "phantom-element"

@@ -13,7 +13,7 @@ from splitbrain.checkers.causal_reverse import PHANTOM, REVERSE
 from splitbrain.checkers.findings import Findings, find_models_ruled_out, unknown_without_real_time
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.txns import format_value, to_hashable, to_json_value
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History

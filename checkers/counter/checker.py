@@ -24,10 +24,10 @@ from splitbrain.checkers.findings import Findings, unknown_without_real_time
 from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.samples import take_excerpt, take_sample
 from splitbrain.checkers.transactions.txns import to_json_value
-from splitbrain.harness.check.final_state import COUNTER_AMOUNT
-from splitbrain.harness.check.parse_cache import cached_parser
-from splitbrain.harness.check.protocol import CheckContext, Otherwise
-from splitbrain.harness.check.write_account import WriteAccount
+from splitbrain.harness.check.final_reads.final_state import COUNTER_AMOUNT
+from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
+from splitbrain.harness.check.losses.write_account import WriteAccount
+from splitbrain.harness.check.witnesses.parse_cache import cached_parser
 from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict

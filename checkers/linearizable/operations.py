@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.check.witnesses.parse_cache import cached_parser
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, OK, Op
 from splitbrain.harness.history.history import Call, History

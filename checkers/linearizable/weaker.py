@@ -6,7 +6,7 @@ A linearizable history satisfies all these models, so their checkers run only if
 from __future__ import annotations
 
 from splitbrain.checkers.models import model_named, weakest
-from splitbrain.harness.check.protocol import CheckContext, Checker
+from splitbrain.harness.check.interface.protocol import CheckContext, Checker
 from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, Reason, Verdict
 from splitbrain.harness.history.history import History
 

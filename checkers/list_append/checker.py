@@ -37,7 +37,7 @@ from splitbrain.checkers.transactions.verdicts import (
     select_cycles,
     select_findings,
 )
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.compiled.policy import use_kernels
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.verdict import Verdict

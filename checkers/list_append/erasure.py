@@ -13,7 +13,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from splitbrain.checkers.transactions.txns import to_hashable
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import FAIL, OK, Op
 from splitbrain.harness.history.history import History
 

@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator, Mapping
 
 from splitbrain.checkers.transactions.txns import format_value, to_hashable, to_json_value
-from splitbrain.harness.check.losses import Gap, ReadResult, find_gaps
-from splitbrain.harness.check.missing_write import describe_missing_write
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.check.write_account import NOT_READ, WriteAccount
+from splitbrain.harness.check.final_reads.missing_write import describe_missing_write
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.losses.moments import Gap, ReadResult, find_gaps
+from splitbrain.harness.check.losses.write_account import NOT_READ, WriteAccount
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
 from splitbrain.harness.history.history import Call, History

@@ -22,7 +22,7 @@ Source: Jepsen's Kafka workload (Redpanda, Kafka, Bufstream).
 from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
-from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.check.interface.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {

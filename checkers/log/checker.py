@@ -42,7 +42,7 @@ from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.transactions.cycles import CYCLE_TYPES
 from splitbrain.checkers.transactions.edges import WW
 from splitbrain.checkers.transactions.txns import format_value
-from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.op import FAIL, Op
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, Verdict

@@ -14,9 +14,9 @@ from splitbrain.checkers.log.final_polls import FinalPolls, Pass, Record
 from splitbrain.checkers.log.logs import KeyValue
 from splitbrain.checkers.log.rules import LOST
 from splitbrain.checkers.transactions.txns import format_value, to_json_value
-from splitbrain.harness.check.losses import Gap, ReadResult
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.check.write_account import EXPIRED, NOT_READ, Settled, WriteAccount
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.losses.moments import Gap, ReadResult
+from splitbrain.harness.check.losses.write_account import EXPIRED, NOT_READ, Settled, WriteAccount
 from splitbrain.harness.core.verdict import Anomaly, Reason, TopicLoss
 from splitbrain.harness.core.write_doubts import INCOMPLETE
 from splitbrain.harness.history.history import History

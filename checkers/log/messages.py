@@ -15,7 +15,7 @@ import numpy as np
 
 from splitbrain.checkers.act_arrays import ActArrays, Ints, Lookup, Mask, mark_changes, read_act_arrays
 from splitbrain.checkers.transactions.txns import NEVER
-from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.check.witnesses.parse_cache import cached_parser
 from splitbrain.harness.compiled.parallel import run_in_parts
 from splitbrain.harness.history.arrays.codes import MISSING, TRUE, is_integer, is_scalar, is_string, number_codes
 from splitbrain.harness.history.arrays.nodes import Nodes

@@ -15,7 +15,7 @@ from collections.abc import Hashable, Iterable
 from typing import Any, NamedTuple
 
 from splitbrain.checkers.transactions.txns import NEVER, to_hashable
-from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.check.witnesses.parse_cache import cached_parser
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, INFO, OK
 from splitbrain.harness.history.history import Call, History

@@ -14,7 +14,7 @@ Source: Sovran, Power, Aguilera & Li, Transactional storage for geo-replicated s
 from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
-from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.check.interface.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.history.seen import Seen, is_read_txn
 

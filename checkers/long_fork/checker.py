@@ -16,7 +16,7 @@ from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.initial_value import InitialValueOption
 from splitbrain.checkers.transactions.txns import READ, UNSEEN, WRITE, Txn, format_value, read_register_txns, to_json_value
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, OK
 from splitbrain.harness.core.options import Option

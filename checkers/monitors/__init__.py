@@ -17,7 +17,7 @@ Sources: Henzinger, Sezgin & Vafeiadis 2013; Lee & Mathur 2025. Our own extensio
 from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
-from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.check.interface.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {

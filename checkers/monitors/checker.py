@@ -25,7 +25,7 @@ from splitbrain.checkers.monitors.table import Conflict, Table, has_unique_adds
 from splitbrain.checkers.monitors.window import shrink_conflict, shrink_element_conflict
 from splitbrain.checkers.objects.conventions import suggest_opposite_order
 from splitbrain.checkers.options import BUDGET_OPTION, KEYED_OPTION, validate_options
-from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.arrays.shapes import KEYED

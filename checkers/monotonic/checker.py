@@ -14,7 +14,7 @@ from splitbrain.checkers.models import weakest
 from splitbrain.checkers.monotonic import DUPLICATE_VALUE, NONMONOTONIC_TIMESTAMP, NONMONOTONIC_VALUE
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.txns import to_json_value
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from splitbrain.checkers import lazy_getattr
-from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.check.interface.protocol import Model
 from splitbrain.harness.core.op import INVOKE
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.history.history import History

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Set
 from typing import Any, NamedTuple
 
 from splitbrain.checkers.linearizable.operations import AFTER_WINDOW, INFINITY, freeze, show, split_key
-from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.check.witnesses.parse_cache import cached_parser
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, OK
 from splitbrain.harness.history.history import Call, History

@@ -9,7 +9,7 @@ from splitbrain.checkers.objects.machine import MemoizedModel
 from splitbrain.checkers.objects.model import Model
 from splitbrain.checkers.objects.operations import Operation
 from splitbrain.checkers.objects.search import Start
-from splitbrain.harness.check.longest_order import Specification, find_longest_order
+from splitbrain.harness.check.witnesses.longest_order import Specification, find_longest_order
 from splitbrain.harness.core.errors import UsageError
 
 

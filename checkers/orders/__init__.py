@@ -20,7 +20,7 @@ nothing was read.
 from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
-from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.check.interface.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {"orders": Model("linearizable", [CheckerSpec("orders")])}

@@ -15,7 +15,7 @@ import numpy as np
 from splitbrain.checkers.act_arrays import ActArrays, Ints, Lookup, Mask, count, mark_changes, read_act_arrays, reduce_by_group
 from splitbrain.checkers.orders.names import CLOCK_DRIFT, DEPEND_ON_ABSENCE, OPS
 from splitbrain.checkers.transactions.txns import NEVER
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.arrays.codes import MISSING, NULL, is_string, number_codes

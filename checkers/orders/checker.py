@@ -28,7 +28,7 @@ from splitbrain.checkers.orders.names import (
     STALE,
 )
 from splitbrain.checkers.transactions.txns import format_value, to_hashable
-from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict

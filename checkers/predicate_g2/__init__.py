@@ -13,7 +13,7 @@ Source: Jepsen's adya G2 test; Adya, Weak Consistency, 1999.
 from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
-from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.check.interface.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 G2 = "G2"

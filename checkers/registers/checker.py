@@ -25,7 +25,7 @@ from splitbrain.checkers.options import (
     VERSIONS_OPTION,
     validate_options,
 )
-from splitbrain.harness.check.protocol import CheckContext, Checker, Otherwise
+from splitbrain.harness.check.interface.protocol import CheckContext, Checker, Otherwise
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.history import History

@@ -13,7 +13,7 @@ Source: Jepsen's final comparisons of replicas (the convergence checks for etcd 
 from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
-from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.check.interface.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {"replicas": Model("linearizable", [CheckerSpec("replicas")], own=frozenset({"dump"}), reads=frozenset({"dump"}))}

@@ -10,7 +10,7 @@ from splitbrain.checkers import signatures
 from splitbrain.checkers.acts import Act, list_acts, make_unsupported_op_error
 from splitbrain.checkers.findings import Findings, unknown_without_real_time
 from splitbrain.checkers.transactions.txns import JsonValue, format_value, to_hashable, to_json_value
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import FAIL, INFO
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Verdict

@@ -21,7 +21,7 @@ versions.py (observed writers with unknown outcome) and phenomena.py (future-rea
 from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
-from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.check.interface.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 _SESSION_CHECKERS = [CheckerSpec("weak-isolation"), CheckerSpec("serial")]  # if only the order within sessions is known

@@ -37,7 +37,7 @@ from splitbrain.checkers.sequential.programs import Program, Sources, read_progr
 from splitbrain.checkers.sequential.search import has_order
 from splitbrain.checkers.sequential.shrink import SEQUENTIAL, build_forced_order, shrink_violation
 from splitbrain.checkers.sequential.views import CAUSAL, CONVERGENT, PRAM, find_view_violation
-from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Verdict

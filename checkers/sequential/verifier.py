@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, READ, WRITE, Operation, freeze, operations_by_key
-from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.check.witnesses.parse_cache import cached_parser
 from splitbrain.harness.core.errors import TooManyOrders
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import History

@@ -23,7 +23,7 @@ Sources: Papadimitriou 1979 (polygraphs); Tan et al., Cobra, OSDI 2020; Huang et
 from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
-from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.check.interface.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {"serial": Model("strict-serializable", [CheckerSpec("serial")], "serializable")}

@@ -24,7 +24,7 @@ from splitbrain.checkers.serial.problem import Finding
 from splitbrain.checkers.transactions.initial_value import InitialValueOption
 from splitbrain.checkers.transactions.session_models import SEQUENTIAL, SESSION_SERIALIZABLE
 from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn, read_register_txns
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict

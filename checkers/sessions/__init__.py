@@ -11,7 +11,7 @@ Source: Terry et al., Session guarantees for weakly consistent replicated data, 
 from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
-from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.check.interface.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {"sessions": Model("", [CheckerSpec("sessions")])}

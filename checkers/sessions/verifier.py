@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.checkers.linearizable.operations import CAS, READ, WRITE, Operation, freeze, operations_by_key, thaw
-from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.check.witnesses.parse_cache import cached_parser
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import History
 

@@ -43,8 +43,8 @@ from splitbrain.checkers.set_full.order import find_contradiction
 from splitbrain.checkers.set_full.shards import doubt_unread_shard, list_shard_keys
 from splitbrain.checkers.set_full.sweep import Sweep
 from splitbrain.checkers.set_full.unread import UnreadKeys, UnreadSets, find_refusing_followers, has_series_of_sets
-from splitbrain.harness.check.final_state import ON_SOME_NODES
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.final_reads.final_state import ON_SOME_NODES
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.doubled_writes import DOUBLES_COUNTED_EVENT
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op

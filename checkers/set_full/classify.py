@@ -19,7 +19,7 @@ from typing import NamedTuple
 from splitbrain.checkers.set_full.operations import INFINITY, Read, SetOperations
 from splitbrain.checkers.set_full.sessions import SessionViolation, find_session_violations
 from splitbrain.checkers.set_full.sweep import Sweep
-from splitbrain.harness.check.final_state import ON_NO_NODE, ON_SOME_NODES
+from splitbrain.harness.check.final_reads.final_state import ON_NO_NODE, ON_SOME_NODES
 
 LOST, PHANTOM, RESURRECTED, DUPLICATE, STALE, NEVER_READ = (
     "lost-write", "phantom-element", "resurrected", "duplicate-element", "stale-read", "never-read",

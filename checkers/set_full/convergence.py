@@ -6,7 +6,7 @@ from splitbrain.checkers.final_reads import doubt_closing_read, find_closing_rea
 from splitbrain.checkers.set_full.classify import LOST, RESURRECTED, Finding, find_missing_at_end
 from splitbrain.checkers.set_full.operations import Read, show
 from splitbrain.checkers.set_full.sweep import Sweep
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.verdict import Reason
 
 

@@ -13,7 +13,7 @@ from splitbrain.checkers.set_full.classify import DUPLICATE, LOST, NEVER_READ, P
 from splitbrain.checkers.set_full.operations import INFINITY, Change, Read, SetOperations, decode_element, show
 from splitbrain.checkers.set_full.order import Contradiction
 from splitbrain.checkers.set_full.sessions import READ_YOUR_WRITES, SessionViolation
-from splitbrain.harness.check.final_state import ON_NO_NODE
+from splitbrain.harness.check.final_reads.final_state import ON_NO_NODE
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import History
 

@@ -12,9 +12,9 @@ from splitbrain.checkers.set_full.classify import LOST, STALE, Finding, as_undec
 from splitbrain.checkers.set_full.explanation import measure_staleness
 from splitbrain.checkers.set_full.operations import INFINITY, Read
 from splitbrain.checkers.set_full.sweep import Sweep
-from splitbrain.harness.check.losses import ReadResult, find_gaps
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.check.write_account import NOT_READ, WriteAccount
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.losses.moments import ReadResult, find_gaps
+from splitbrain.harness.check.losses.write_account import NOT_READ, WriteAccount
 from splitbrain.harness.core.verdict import AtEnd, Reason
 from splitbrain.harness.core.write_doubts import INCOMPLETE
 from splitbrain.harness.history.history import History

@@ -16,7 +16,7 @@ import numpy as np
 
 from splitbrain.checkers.act_arrays import Ints, Lookup, Mask, count, mark_changes, reduce_by_group
 from splitbrain.checkers.keyed_arrays import KeyedActs, read_keyed_acts
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.history.arrays.codes import number_codes
 from splitbrain.harness.history.arrays.shapes import KEYED, KEYED_OTHER, KEYED_PAIR
 from splitbrain.harness.history.history import History

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 
 from splitbrain.checkers.set_full.operations import show
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.verdict import Reason
 
 

@@ -12,7 +12,7 @@ from collections.abc import Collection, Hashable, Mapping, Sequence
 from splitbrain.checkers.exercised import final_start
 from splitbrain.checkers.set_full.classify import LOST, Finding, as_undecided
 from splitbrain.checkers.set_full.operations import Read, SetOperations, show
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.not_leader import LEADER_READS_EVENT, is_not_leader
 from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.util.formatting import format_count

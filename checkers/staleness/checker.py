@@ -12,7 +12,7 @@ from splitbrain.checkers.conventions import apply_nil_option, suggest_register_a
 from splitbrain.checkers.findings import MAX_REPORTED, unknown_without_real_time
 from splitbrain.checkers.linearizable.operations import CAS, READ, WRITE, Operation, freeze, operations_by_key, show, thaw
 from splitbrain.checkers.options import INITIAL_OPTION, KEYED_OPTION, NIL_OPTION, validate_options
-from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict

@@ -11,11 +11,11 @@ import numpy as np
 from splitbrain.checkers.act_arrays import count, reduce_by_group
 from splitbrain.checkers.linearizable.operations import INFINITY, show
 from splitbrain.checkers.staleness.measure import LEAST, Measurements
-from splitbrain.harness.check.loss_windows import find_losses
-from splitbrain.harness.check.losses import ReadResult, find_gaps
-from splitbrain.harness.check.missing_write import describe_missing_write
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.check.write_account import WriteAccount
+from splitbrain.harness.check.final_reads.missing_write import describe_missing_write
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.losses.loss_windows import find_losses
+from splitbrain.harness.check.losses.moments import ReadResult, find_gaps
+from splitbrain.harness.check.losses.write_account import WriteAccount
 from splitbrain.harness.core.verdict import AtEnd, Verdict
 from splitbrain.harness.history.history import History
 

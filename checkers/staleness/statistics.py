@@ -15,7 +15,7 @@ from splitbrain.checkers.act_arrays import Ints, Mask, count, reduce_by_group
 from splitbrain.checkers.findings import MAX_REPORTED
 from splitbrain.checkers.linearizable.operations import INFINITY, thaw
 from splitbrain.checkers.staleness.measure import LEAST, MOST, Measurements
-from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
+from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import History
 

@@ -18,7 +18,7 @@ Source: Jepsen's total-queue, which also calls an element lost if a crashed dequ
 from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
-from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.check.interface.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {"total-queue": Model("linearizable", [CheckerSpec("total-queue")], own=frozenset({"drain"}), reads=frozenset({"drain"}))}

@@ -16,11 +16,11 @@ from splitbrain.checkers.findings import Findings, unknown_without_real_time
 from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.samples import take_sample
 from splitbrain.checkers.transactions.txns import NEVER, format_value, to_hashable, to_json_value
-from splitbrain.harness.check.final_state import ENQUEUES
-from splitbrain.harness.check.losses import Gap, ReadResult
-from splitbrain.harness.check.parse_cache import cached_parser
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.check.write_account import MAYBE_TAKEN, NOT_READ, WriteAccount
+from splitbrain.harness.check.final_reads.final_state import ENQUEUES
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.losses.moments import Gap, ReadResult
+from splitbrain.harness.check.losses.write_account import MAYBE_TAKEN, NOT_READ, WriteAccount
+from splitbrain.harness.check.witnesses.parse_cache import cached_parser
 from splitbrain.harness.core.op import FAIL, INFO, Op
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.util.formatting import format_count, format_times

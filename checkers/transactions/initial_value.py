@@ -12,7 +12,7 @@ from typing import Any, ClassVar
 
 from splitbrain.checkers.conventions import suggest_register_assumptions
 from splitbrain.checkers.transactions.txns import Txn, to_hashable
-from splitbrain.harness.check.protocol import Otherwise
+from splitbrain.harness.check.interface.protocol import Otherwise
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.arrays.columns import NULL

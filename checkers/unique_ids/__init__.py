@@ -9,7 +9,7 @@ Source: Jepsen's unique-ids.
 from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
-from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.check.interface.protocol import Model
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 DUPLICATE = "duplicate-id"

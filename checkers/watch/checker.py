@@ -30,7 +30,7 @@ from splitbrain.checkers.watch.rules import (
     find_stream_violations,
 )
 from splitbrain.checkers.watch.streams import Event, ProgressMark, Selection, Write, read_writes_and_streams
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 

@@ -18,7 +18,7 @@ from splitbrain.checkers.transactions.session_models import PRAM, list_violated_
 from splitbrain.checkers.transactions.txns import WRITE, Mop, Txn, format_value, read_register_txns, to_json_value
 from splitbrain.checkers.transactions.verdicts import build_verdict
 from splitbrain.checkers.weak_isolation.explanation import format_mop, mop_to_json
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History

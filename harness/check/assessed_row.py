@@ -6,7 +6,7 @@ import zlib
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
-from splitbrain.harness.check.write_account import may_hide_loss
+from splitbrain.harness.check.losses.write_account import may_hide_loss
 from splitbrain.harness.core.durations import format_upper_bound
 from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.verdict import CUT_SHORT, OTHER_REASON, Reason

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from splitbrain.harness.check.assessed_row import NOT_PLAYED, judge_row
-from splitbrain.harness.check.fixes import list_open_risks
+from splitbrain.harness.check.remedies.fixes import list_open_risks
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.overload import describe_overload

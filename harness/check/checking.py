@@ -12,35 +12,35 @@ from inspect import signature
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.check import placeholders
-from splitbrain.harness.check.accepted_loss import accept_losses
-from splitbrain.harness.check.assumptions import annotate_assumptions, describe_guess
-from splitbrain.harness.check.both_orders import confirm_by_times, sort_case
-from splitbrain.harness.check.budget import Job, run_jobs
-from splitbrain.harness.check.case import STATS, Case, CheckRequest, is_builtin_check, read_case
-from splitbrain.harness.check.circumstances import annotate_causes
-from splitbrain.harness.check.copies import add_copy_facts
-from splitbrain.harness.check.dead_answers import check_dead_answers
-from splitbrain.harness.check.discarded_data import withdraw_after_discard
-from splitbrain.harness.check.doubtful_replies import check_missing_ids, describe_doubtful_replies, weigh_doubtful_replies
-from splitbrain.harness.check.doubts import withdraw_if_in_doubt
-from splitbrain.harness.check.failed_writes import annotate_failed_writes
-from splitbrain.harness.check.first_check import check_soonest
-from splitbrain.harness.check.infer import infer_model
-from splitbrain.harness.check.inside import add_inside_gaps
-from splitbrain.harness.check.node_changes import count_nodes
-from splitbrain.harness.check.observed import has_observations
-from splitbrain.harness.check.overlap_note import note_missing_overlap
-from splitbrain.harness.check.protocol import CheckContext, Checker
-from splitbrain.harness.check.run_facts import ERROR_FILE, add_run_facts
-from splitbrain.harness.check.run_failures import discard_if_tracer_lost, mark_cut_short, note_failures
-from splitbrain.harness.check.signature import get_signature
-from splitbrain.harness.check.statements import annotate_statements
-from splitbrain.harness.check.stray_load import discard_if_load_strayed
-from splitbrain.harness.check.tie_note import note_tie
-from splitbrain.harness.check.tracing_harm import discard_if_tracing_harmed
-from splitbrain.harness.check.user_checkers import add_user_reports, add_user_rules
-from splitbrain.harness.check.verify import check_conforming, find_misfit
+from splitbrain.harness.check.explanations.circumstances import annotate_causes
+from splitbrain.harness.check.explanations.copies import add_copy_facts
+from splitbrain.harness.check.explanations.failed_writes import annotate_failed_writes
+from splitbrain.harness.check.explanations.overlap_note import note_missing_overlap
+from splitbrain.harness.check.explanations.run_facts import ERROR_FILE, add_run_facts
+from splitbrain.harness.check.explanations.run_failures import discard_if_tracer_lost, mark_cut_short, note_failures
+from splitbrain.harness.check.explanations.statements import annotate_statements
+from splitbrain.harness.check.explanations.tie_note import note_tie
+from splitbrain.harness.check.explanations.user_checkers import add_user_reports, add_user_rules
+from splitbrain.harness.check.interface import placeholders
+from splitbrain.harness.check.interface.inside import add_inside_gaps
+from splitbrain.harness.check.interface.observed import has_observations
+from splitbrain.harness.check.interface.protocol import CheckContext, Checker
+from splitbrain.harness.check.interface.signature import get_signature
+from splitbrain.harness.check.jobs.budget import Job, run_jobs
+from splitbrain.harness.check.jobs.case import STATS, Case, CheckRequest, is_builtin_check, read_case
+from splitbrain.harness.check.jobs.first_check import check_soonest
+from splitbrain.harness.check.jobs.infer import infer_model
+from splitbrain.harness.check.losses.accepted_loss import accept_losses
+from splitbrain.harness.check.safeguards.assumptions import annotate_assumptions, describe_guess
+from splitbrain.harness.check.safeguards.both_orders import confirm_by_times, sort_case
+from splitbrain.harness.check.safeguards.dead_answers import check_dead_answers
+from splitbrain.harness.check.safeguards.discarded_data import withdraw_after_discard
+from splitbrain.harness.check.safeguards.doubtful_replies import check_missing_ids, describe_doubtful_replies, weigh_doubtful_replies
+from splitbrain.harness.check.safeguards.doubts import withdraw_if_in_doubt
+from splitbrain.harness.check.safeguards.stray_load import discard_if_load_strayed
+from splitbrain.harness.check.safeguards.tracing_harm import discard_if_tracing_harmed
+from splitbrain.harness.check.timeline.node_changes import count_nodes
+from splitbrain.harness.check.witnesses.verify import check_conforming, find_misfit
 from splitbrain.harness.core.errors import SplitbrainError, UsageError, summarize_error
 from splitbrain.harness.core.options import Option, get_options
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
@@ -149,7 +149,7 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     deciding_checkers = {job.name: checkers[job.name] for job in jobs[False]}
     verdicts = accept_losses(case, request, deciding_checkers, verdicts)
     if context.is_run:
-        from splitbrain.harness.check.unpromised_loss import excuse_power_loss
+        from splitbrain.harness.check.losses.unpromised_loss import excuse_power_loss
 
         verdicts = excuse_power_loss(case, request, deciding_checkers, verdicts)
     verdicts = discard_if_tracer_lost(verdicts, context.events)
@@ -243,11 +243,11 @@ def _fit_history(checker: Checker, case: Case) -> Verdict | None:
 
 def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     """Add what the run tested, and what happened when its anomalies arose."""
-    from splitbrain.harness.check.behind import explain_application
-    from splitbrain.harness.check.fixes import select_fixes
-    from splitbrain.harness.check.intervals import fault_intervals
-    from splitbrain.harness.check.known_findings import match_known_finding, summarize_settings
-    from splitbrain.harness.check.unreached import list_unreached
+    from splitbrain.harness.check.explanations.behind import explain_application
+    from splitbrain.harness.check.explanations.unreached import list_unreached
+    from splitbrain.harness.check.known.known_findings import match_known_finding, summarize_settings
+    from splitbrain.harness.check.remedies.fixes import select_fixes
+    from splitbrain.harness.check.timeline.intervals import fault_intervals
     from splitbrain.harness.store.plan import read_plan
 
     context, folder = case.context, Path(case.path)
@@ -309,7 +309,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
 
 
 def _describe_outages(case: Case, results: Results) -> None:
-    from splitbrain.harness.check.fault_costs import add_fault_costs
+    from splitbrain.harness.check.losses.fault_costs import add_fault_costs
 
     with _note_if_fails("the table of fault costs", results.incomplete):
         add_fault_costs(case, results)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.check.known_findings import summarize_settings
+from splitbrain.harness.check.known.known_findings import summarize_settings
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.masking import mask_urls
 from splitbrain.harness.core.sweep import Coverage

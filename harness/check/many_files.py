@@ -20,9 +20,9 @@ from typing import IO
 
 import msgspec
 
-from splitbrain.harness.check import budget
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.jobs import budget
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.compiled.parallel import count_cores
 from splitbrain.harness.core.util.child_process import fork_with_pipe
 from splitbrain.harness.store.results import Results

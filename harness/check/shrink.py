@@ -17,10 +17,10 @@ from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from splitbrain.harness.check.budget import Job, run_jobs
-from splitbrain.harness.check.case import Case, CheckRequest
 from splitbrain.harness.check.checking import make_checker
-from splitbrain.harness.check.verify import check_and_verify
+from splitbrain.harness.check.jobs.budget import Job, run_jobs
+from splitbrain.harness.check.jobs.case import Case, CheckRequest
+from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.util.formatting import format_count, format_times

@@ -82,7 +82,7 @@ def check(
         splitbrain check history.edn --as list-append --consistency serializable
         splitbrain check store/latest --details
     """
-    from splitbrain.harness.check.case import Budget, CheckRequest
+    from splitbrain.harness.check.jobs.case import Budget, CheckRequest
     from splitbrain.harness.cli.commands.check_command import check_command
     from splitbrain.harness.cli.options import parse_json_options
 
@@ -130,7 +130,7 @@ def explain(
         splitbrain explain store/latest
         splitbrain explain history.edn --minimize --out small.jsonl
     """
-    from splitbrain.harness.check.case import Budget, CheckRequest
+    from splitbrain.harness.check.jobs.case import Budget, CheckRequest
     from splitbrain.harness.cli.commands.explain_command import OutputOptions, explain_command
     from splitbrain.harness.cli.options import parse_json_options
 
@@ -165,7 +165,7 @@ def open_(
         splitbrain open
         splitbrain open history.edn --out report.html
     """
-    from splitbrain.harness.check.case import Budget, CheckRequest
+    from splitbrain.harness.check.jobs.case import Budget, CheckRequest
     from splitbrain.harness.cli.commands.open_command import open_command
     from splitbrain.harness.cli.options import parse_json_options
 

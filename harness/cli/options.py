@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.check.case import Budget, CheckRequest
+from splitbrain.harness.check.jobs.case import Budget, CheckRequest
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.durations import check_limits
 from splitbrain.harness.core.errors import UsageError

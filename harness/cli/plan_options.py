@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.check.case import MAX_NODES, Budget
+from splitbrain.harness.check.jobs.case import MAX_NODES, Budget
 from splitbrain.harness.cli.commands.scenario_command import COPY_OPTIONS
 from splitbrain.harness.cli.commands.url_commands import complete_url_plan
 from splitbrain.harness.cli.default_faults import separate_exclusions

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.masking import mask_urls
 from splitbrain.harness.core.registry import ALLOW_CODE, Untrusted, UntrustedCodeError

@@ -1,8 +1,8 @@
 """Decides whether array code is used, and what happens when a kernel is not compiled yet.
 
 Code that uses kernels only for speed begins with `if not use_kernels(): return None`, and its caller then takes the plain path. That is all
-that it must do: whoever set the policy catches `NotCompiled` and starts again (harness/check/first_check.py). A kernel that the verdict
-needs, such as the search of a hard key, is called without asking.
+that it must do: whoever set the policy catches `NotCompiled` and starts again (harness/check/jobs/first_check.py). A kernel that the
+verdict needs, such as the search of a hard key, is called without asking.
 
 This module imports neither numpy nor LLVM, which take longer to load than a small check takes.
 """
@@ -48,7 +48,7 @@ class NotCompiled(BaseException):
 _policy: ContextVar[Policy | None] = ContextVar("kernel policy", default=None)
 _announced = False
 in_background = False  # True in a process that compiles while nobody waits for it
-# Entered for each compilation. A checker's process replaces it, to suspend its limits (harness/check/budget.py).
+# Entered for each compilation. A checker's process replaces it, to suspend its limits (harness/check/jobs/budget.py).
 around_compilation: Callable[[], AbstractContextManager[None]] = nullcontext
 
 

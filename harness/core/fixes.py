@@ -7,7 +7,7 @@ from typing import Literal
 import msgspec
 
 RISKS_EVENT = "risks"
-# How a setting does harm. harness/check/mechanisms.py has the evidence that each one needs.
+# How a setting does harm. harness/check/losses/mechanisms.py has the evidence that each one needs.
 Mechanism = Literal[
     "failover", "lone-primary", "lone-copy", "crash", "power-cut", "replica-crash", "partition", "replica-read", "paused-read", "stale-read"
 ]

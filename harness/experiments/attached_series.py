@@ -19,7 +19,7 @@ from splitbrain.harness.core.fault_gate import Clearance, judge_faults, load_fau
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import read_node_labels
-from splitbrain.harness.run.setup import add_route_hazards
+from splitbrain.harness.run.planning.setup import add_route_hazards
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan
 

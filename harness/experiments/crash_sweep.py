@@ -20,7 +20,7 @@ import msgspec
 from msgspec.structs import replace
 
 from splitbrain.harness.check.crash_sweep import check_sweep
-from splitbrain.harness.check.inside import FAILED_ASSERTION
+from splitbrain.harness.check.interface.inside import FAILED_ASSERTION
 from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_USAGE, SetupError
 from splitbrain.harness.core.masking import mask_json
 from splitbrain.harness.core.protocols.cluster import Say
@@ -32,7 +32,7 @@ from splitbrain.harness.history.read import read_history
 from splitbrain.harness.report.failures import write_files
 from splitbrain.harness.report.kinds import RunReport, make_report
 from splitbrain.harness.run.crashes.checks import describe_effect
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.harness.store.assertions import ASSERTIONS_FILE, explain_unreadable, read_assertions
 from splitbrain.harness.store.crashes import (

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from splitbrain.harness.check.intervals import describe_value, fault_intervals
+from splitbrain.harness.check.timeline.intervals import describe_value, fault_intervals
 from splitbrain.harness.history.history import History
 
 TOLERANCE_S = 0.5  # runs differed by 0.05 s on two idle cores, but healing a kill waits for the node to start

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from splitbrain.harness.check.intervals import FaultInterval
+from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.core.durations import format_time
 from splitbrain.harness.core.protocols.points import RARE_CALL
 from splitbrain.harness.experiments.reductions import EpisodeCase

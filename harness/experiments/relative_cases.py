@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
+from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EPISODES_EVENT

@@ -11,13 +11,13 @@ from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.experiments.attached_series import AttachedSeries, ClusterState, refuse_parallel_runs
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.decision import decide
 from splitbrain.harness.run.preparation.facts import inspect_selection, open_system
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.startup import read_ready_timeout
 from splitbrain.harness.run.preparation.survey import BROKEN_PREFIX, ProjectReport, describe_independent
-from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import get_faulted_plan
 

@@ -31,7 +31,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.check.inside import INSIDE_TYPES
+from splitbrain.harness.check.interface.inside import INSIDE_TYPES
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED
 from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.undecided import Undecided, describe_undecided, select_commonest

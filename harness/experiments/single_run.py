@@ -19,7 +19,7 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
-from splitbrain.harness.check.run_failures import CRASHED, mark_cut_short
+from splitbrain.harness.check.explanations.run_failures import CRASHED, mark_cut_short
 from splitbrain.harness.core.errors import (
     EXIT_INTERNAL,
     EXIT_INTERRUPTED,
@@ -37,13 +37,13 @@ from splitbrain.harness.core.util.live_runs import mark_run_as_live
 from splitbrain.harness.core.util.user_code import to_user_error
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.kinds import RunReport, make_report
-from splitbrain.harness.run.commands import announce_commands
-from splitbrain.harness.run.fault_notices import confirm_named_faults
+from splitbrain.harness.run.planning.setup import Setup, set_up
+from splitbrain.harness.run.planning.tracing import read_start_failure
+from splitbrain.harness.run.preflight.commands import announce_commands
+from splitbrain.harness.run.preflight.fault_notices import confirm_named_faults
 from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.run.preparation.decision import Decision
-from splitbrain.harness.run.setup import Setup, set_up
 from splitbrain.harness.run.supervise import ProcessExit, supervise
-from splitbrain.harness.run.tracing import read_start_failure
 from splitbrain.harness.store.crashes import SweepSettings
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import mask_files, replace_file
@@ -143,7 +143,7 @@ class HistoryRun:
             for version in setup.target.versions:  # everything is fetched and built before the run begins
                 setup.cluster.prepare(setup.target.at(version), plan.offline, _say)
         if plan.urls:
-            from splitbrain.harness.run.url_runs import admit_run
+            from splitbrain.harness.run.preflight.url_runs import admit_run
 
             admit_run(setup, run_id, self.confirmed)
         if self._create_folder is not None:
@@ -174,8 +174,8 @@ class HistoryRun:
             self.setup.cluster.heal_run(run_id, say)
 
     def check(self, folder: Path, process_exit: ProcessExit) -> tuple[RunReport | None, int]:
-        from splitbrain.harness.check.case import Budget, CheckRequest, read_case
         from splitbrain.harness.check.checking import read_and_check
+        from splitbrain.harness.check.jobs.case import Budget, CheckRequest, read_case
         from splitbrain.harness.compiled.policy import run_without_compiling
 
         code, history = process_exit.exit_code, folder / "history.jsonl"

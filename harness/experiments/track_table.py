@@ -10,8 +10,8 @@ import statistics
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
-from splitbrain.harness.check.findings import RISKY, SAFE, Finding
-from splitbrain.harness.check.key_facts import LOCATION_DESCRIPTIONS
+from splitbrain.harness.check.known.findings import RISKY, SAFE, Finding
+from splitbrain.harness.check.known.key_facts import LOCATION_DESCRIPTIONS
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.experiments.track import TrackResult
 

@@ -1,4 +1,4 @@
-"""Lets a history be read from a pipe more than once, as a check must if it finds that a kernel is missing (check/first_check.py)."""
+"""Lets a history be read from a pipe more than once, as a check must if it finds that a kernel is missing (check/jobs/first_check.py)."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 The readers of JSON, EDN and Porcupine's logs all use this, so the rules for missing fields are the same. The file must be in real-time
 order. One whose own indices or times contradict its order (for example, concatenated client logs) is rejected, because it would give false
-findings. Lesser contradictions are left to harness/check/both_orders.py.
+findings. Lesser contradictions are left to harness/check/safeguards/both_orders.py.
 """
 
 from __future__ import annotations

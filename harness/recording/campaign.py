@@ -7,7 +7,7 @@
 5. Sweep: the other races, then lost messages and duplicates, and last the crashes, which are slow.
 6. Test the requests that depend on a cache in memory again, with restarts.
 
-A scope ends this early (check/scope.py), and a shard leaves requests and pairs to other jobs (planning.py).
+A scope ends this early (check/scenarios/scope.py), and a shard leaves requests and pairs to other jobs (planning.py).
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ from splitbrain.harness.check.scenarios.findings import Finding, group_findings
 from splitbrain.harness.check.scenarios.judge import Judge
 from splitbrain.harness.check.scenarios.recorded import name_finding, name_routes, split_name
 from splitbrain.harness.check.scenarios.replayed import MEMORY_REASON, SERVER_ERROR, explain_uncompared
+from splitbrain.harness.check.scenarios.scope import LAST_STAGES, Stage
 from splitbrain.harness.check.scenarios.verdict import describe_finding
-from splitbrain.harness.check.scope import LAST_STAGES, Stage
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.sweep import Case

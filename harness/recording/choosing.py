@@ -15,9 +15,9 @@ from enum import IntEnum
 from itertools import combinations, product
 from typing import NamedTuple
 
-from splitbrain.harness.check.accesses import share_table, takes_lock
+from splitbrain.harness.check.scenarios.accesses import share_table, takes_lock
 from splitbrain.harness.check.scenarios.facts import Place, collect_facts
-from splitbrain.harness.check.scope import Stage
+from splitbrain.harness.check.scenarios.scope import Stage
 from splitbrain.harness.recording.conflicts import Sighting, WrittenRow, describe_row, find_sightings
 from splitbrain.harness.recording.recorded import RecordedRequest
 from splitbrain.harness.recording.replaying import has_late_work

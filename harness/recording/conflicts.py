@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
-from splitbrain.harness.check.accesses import is_bare_lock, share_table
+from splitbrain.harness.check.scenarios.accesses import is_bare_lock, share_table
 from splitbrain.harness.recording.recorded import RecordedRequest
 from splitbrain.harness.scenarios.stores.changes import Row, RowChange, Table
 from splitbrain.harness.store.trials import Message, normalize_table

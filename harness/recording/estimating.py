@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 
-from splitbrain.harness.check.scope import LAST_STAGES, Stage
+from splitbrain.harness.check.scenarios.scope import LAST_STAGES, Stage
 from splitbrain.harness.recording.planning import stage_cases
 from splitbrain.harness.recording.recorded import RecordedRequest
 from splitbrain.harness.recording.references import FIRST, SECOND, STEPS

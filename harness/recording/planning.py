@@ -8,8 +8,8 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import NamedTuple
 
-from splitbrain.harness.check.accesses import share_table
-from splitbrain.harness.check.scope import ALL, LAST_STAGES, Stage
+from splitbrain.harness.check.scenarios.accesses import share_table
+from splitbrain.harness.check.scenarios.scope import ALL, LAST_STAGES, Stage
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.sweep import Case
 from splitbrain.harness.recording.recorded import RecordedRequest

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Sequence
 from typing import Any
 
-from splitbrain.harness.check.idle_faults import describe_idle_fault
+from splitbrain.harness.check.timeline.idle_faults import describe_idle_fault
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.op import DOUBTFUL_REPLY
 from splitbrain.harness.core.verdict import Anomaly, Known

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.check.case import read_recorded_case
+from splitbrain.harness.check.jobs.case import read_recorded_case
 from splitbrain.harness.core.sweep import Missed
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.report import outline

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.check.missing_write import describe_missing_write
+from splitbrain.harness.check.final_reads.missing_write import describe_missing_write
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly

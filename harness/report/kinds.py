@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from splitbrain.harness.check.case import Case
+from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report import brief, outline, summary
 from splitbrain.harness.report.failures import isolate_failure, write_files

@@ -9,7 +9,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from pathlib import Path
 
-from splitbrain.harness.check.case import Case, read_recorded_case
+from splitbrain.harness.check.jobs.case import Case, read_recorded_case
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.report import brief, outline, summary
 from splitbrain.harness.report.brief_history import build_brief_parts

@@ -14,11 +14,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from splitbrain.harness.check.differing_replicas import describe_differing_replicas
-from splitbrain.harness.check.final_state import find_diverged_nodes, may_only_be_late
-from splitbrain.harness.check.final_wait import describe_final_wait, has_waited_in_vain
-from splitbrain.harness.check.idle_faults import describe_idle_fault
-from splitbrain.harness.check.inside import describe_what_held, has_unequal_states
+from splitbrain.harness.check.final_reads.differing_replicas import describe_differing_replicas
+from splitbrain.harness.check.final_reads.final_state import find_diverged_nodes, may_only_be_late
+from splitbrain.harness.check.final_reads.final_wait import describe_final_wait, has_waited_in_vain
+from splitbrain.harness.check.interface.inside import describe_what_held, has_unequal_states
+from splitbrain.harness.check.timeline.idle_faults import describe_idle_fault
 from splitbrain.harness.clusters.backends.crash_states import summarize_crash_states
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS, format_damaged_files
 from splitbrain.harness.core.aliases import format_exclusions, format_name_list

@@ -13,12 +13,12 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.check.case import Case
-from splitbrain.harness.check.copies import describe_added_volumes
-from splitbrain.harness.check.final_wait import describe_final_wait
-from splitbrain.harness.check.intervals import fault_intervals
-from splitbrain.harness.check.known_findings import match_known_finding
-from splitbrain.harness.check.run_facts import add_run_facts
+from splitbrain.harness.check.explanations.copies import describe_added_volumes
+from splitbrain.harness.check.explanations.run_facts import add_run_facts
+from splitbrain.harness.check.final_reads.final_wait import describe_final_wait
+from splitbrain.harness.check.jobs.case import Case
+from splitbrain.harness.check.known.known_findings import match_known_finding
+from splitbrain.harness.check.timeline.intervals import fault_intervals
 from splitbrain.harness.core.protocols.varied_sql import SQL
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data, read_services

@@ -7,10 +7,10 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from splitbrain.harness.check.final_state import ON_NO_NODE, describe_complete_data, describe_losses, may_only_be_late
-from splitbrain.harness.check.final_wait import get_expired_limit_s
-from splitbrain.harness.check.inside import INSIDE_TYPES
-from splitbrain.harness.check.write_account import may_hide_loss
+from splitbrain.harness.check.final_reads.final_state import ON_NO_NODE, describe_complete_data, describe_losses, may_only_be_late
+from splitbrain.harness.check.final_reads.final_wait import get_expired_limit_s
+from splitbrain.harness.check.interface.inside import INSIDE_TYPES
+from splitbrain.harness.check.losses.write_account import may_hide_loss
 from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED, FaultCost
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Loss, Reason

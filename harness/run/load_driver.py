@@ -18,7 +18,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.check.stray_load import STRAY_LOAD
+from splitbrain.harness.check.safeguards.stray_load import STRAY_LOAD
 from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.aliases import list_node_aliases
@@ -47,42 +47,42 @@ from splitbrain.harness.core.service import get_recovery_allowance_s
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util.deadlines import run_until_stopped
 from splitbrain.harness.core.write_samples import IS_SAMPLING
-from splitbrain.harness.run.active_faults import ActiveFaults
-from splitbrain.harness.run.application import Application
-from splitbrain.harness.run.attached_load import FailureWatch, is_any_server_full, recover_without_clients
-from splitbrain.harness.run.call_log import store_calls
-from splitbrain.harness.run.client_recovery import ClientRecovery, OpenOnly, await_route, probe_route
-from splitbrain.harness.run.client_restarts import ClientRestarts
-from splitbrain.harness.run.client_routes import ClientRoutes
-from splitbrain.harness.run.client_worker import BACK_OFF_MAX_S, LOAD_BACK_OFF_MAX_S, ClientWorker
-from splitbrain.harness.run.default_load import accepts_loss, should_read_first
-from splitbrain.harness.run.early_end import EarlyEnd
-from splitbrain.harness.run.episode_round import EndWhen, sleep_until
-from splitbrain.harness.run.fault_notices import announce_decisions
-from splitbrain.harness.run.final_phase import FinalPhase
-from splitbrain.harness.run.first_write_sync import FirstWriteSync, HeldLoad
-from splitbrain.harness.run.heal_worker import AWAIT_RECOVERY, HEAL_ALL, HealWorker, Recover, is_recovery
-from splitbrain.harness.run.health_watcher import HealthWatcher
-from splitbrain.harness.run.hidden_losses import HiddenLosses, Reader
-from splitbrain.harness.run.impatient_clients import ImpatientClients
-from splitbrain.harness.run.intentions import record_intentions
-from splitbrain.harness.run.interpreter import SECOND, Interpreter
-from splitbrain.harness.run.leader_routes import LeaderRoutes
-from splitbrain.harness.run.live import LiveView
-from splitbrain.harness.run.node_follower import NodeFollower, can_move_clients
-from splitbrain.harness.run.overload_watcher import watch_overload
-from splitbrain.harness.run.primary_watcher import PRIMARIES_EVERY_S, PrimaryWatcher
-from splitbrain.harness.run.progress_watcher import ProgressWatcher
-from splitbrain.harness.run.read_back import ReadBack
-from splitbrain.harness.run.reads_first import ReadsFirst, WriteGate
-from splitbrain.harness.run.rejoin_watcher import RejoinWatcher, probe_node
-from splitbrain.harness.run.settling import MIN_SETTLE_S, MIN_SINGLE_FAILURE_SETTLE_S, PendingFailovers, Settling
-from splitbrain.harness.run.setup import Setup
-from splitbrain.harness.run.snapshot_watcher import SnapshotWatcher, list_snapshot_texts
-from splitbrain.harness.run.stalls import watch_stalls
-from splitbrain.harness.run.stray_load import StrayLoadWatch
-from splitbrain.harness.run.tracing import count_places
-from splitbrain.harness.run.write_sampler import WritePool, WriteSampler, can_sample
+from splitbrain.harness.run.applications.application import Application
+from splitbrain.harness.run.applications.hidden_losses import HiddenLosses, Reader
+from splitbrain.harness.run.applications.read_back import ReadBack
+from splitbrain.harness.run.clients.client_restarts import ClientRestarts
+from splitbrain.harness.run.clients.client_routes import ClientRoutes
+from splitbrain.harness.run.clients.first_write_sync import FirstWriteSync, HeldLoad
+from splitbrain.harness.run.clients.impatient_clients import ImpatientClients
+from splitbrain.harness.run.clients.leader_routes import LeaderRoutes
+from splitbrain.harness.run.clients.reads_first import ReadsFirst, WriteGate
+from splitbrain.harness.run.clients.stray_load import StrayLoadWatch
+from splitbrain.harness.run.clients.write_sampler import WritePool, WriteSampler, can_sample
+from splitbrain.harness.run.planning.default_load import accepts_loss, should_read_first
+from splitbrain.harness.run.planning.setup import Setup
+from splitbrain.harness.run.planning.tracing import count_places
+from splitbrain.harness.run.preflight.fault_notices import announce_decisions
+from splitbrain.harness.run.preflight.intentions import record_intentions
+from splitbrain.harness.run.progress.early_end import EarlyEnd
+from splitbrain.harness.run.progress.episode_round import EndWhen, sleep_until
+from splitbrain.harness.run.progress.live import LiveView
+from splitbrain.harness.run.recovery.client_recovery import ClientRecovery, OpenOnly, await_route, probe_route
+from splitbrain.harness.run.recovery.final_phase import FinalPhase
+from splitbrain.harness.run.recovery.heal_worker import AWAIT_RECOVERY, HEAL_ALL, HealWorker, Recover, is_recovery
+from splitbrain.harness.run.recovery.progress_watcher import ProgressWatcher
+from splitbrain.harness.run.recovery.settling import MIN_SETTLE_S, MIN_SINGLE_FAILURE_SETTLE_S, PendingFailovers, Settling
+from splitbrain.harness.run.watchers.active_faults import ActiveFaults
+from splitbrain.harness.run.watchers.call_log import store_calls
+from splitbrain.harness.run.watchers.health_watcher import HealthWatcher
+from splitbrain.harness.run.watchers.node_follower import NodeFollower, can_move_clients
+from splitbrain.harness.run.watchers.overload_watcher import watch_overload
+from splitbrain.harness.run.watchers.primary_watcher import PRIMARIES_EVERY_S, PrimaryWatcher
+from splitbrain.harness.run.watchers.rejoin_watcher import RejoinWatcher, probe_node
+from splitbrain.harness.run.watchers.snapshot_watcher import SnapshotWatcher, list_snapshot_texts
+from splitbrain.harness.run.watchers.stalls import watch_stalls
+from splitbrain.harness.run.workers.attached_load import FailureWatch, is_any_server_full, recover_without_clients
+from splitbrain.harness.run.workers.client_worker import BACK_OFF_MAX_S, LOAD_BACK_OFF_MAX_S, ClientWorker
+from splitbrain.harness.run.workers.interpreter import SECOND, Interpreter
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.files import write_schedule
 from splitbrain.harness.store.journal import Journal

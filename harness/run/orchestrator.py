@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
-from splitbrain.harness.check.tracing_harm import find_refused_sudo
+from splitbrain.harness.check.safeguards.tracing_harm import find_refused_sudo
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.behind import list_application_nodes, qualify_options
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, LostError, ProtectionError, SetupError, format_error
@@ -35,21 +35,21 @@ from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN, Deadline, measu
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import label_nodes_in_error
 from splitbrain.harness.core.util.user_code import call_hook
-from splitbrain.harness.run.application import Application
-from splitbrain.harness.run.assertion_reader import collect_assertions
-from splitbrain.harness.run.clock_offsets import watch_clocks
-from splitbrain.harness.run.entry_check import open_entry_routes
-from splitbrain.harness.run.live import LiveView
-from splitbrain.harness.run.node_follower import describe_nodes
+from splitbrain.harness.run.applications.application import Application
+from splitbrain.harness.run.planning.setup import Setup
+from splitbrain.harness.run.planning.steps import read_steps
+from splitbrain.harness.run.planning.tracing import check_traced_start
+from splitbrain.harness.run.preflight.entry_check import open_entry_routes
+from splitbrain.harness.run.preflight.promised import update_promise
+from splitbrain.harness.run.preflight.risks import record_risks
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.late_survey import decide_again
 from splitbrain.harness.run.preparation.subject import record_subject
-from splitbrain.harness.run.promised import update_promise
-from splitbrain.harness.run.risks import record_risks
-from splitbrain.harness.run.setup import Setup
-from splitbrain.harness.run.status_sampler import sample_statuses
-from splitbrain.harness.run.steps import read_steps
-from splitbrain.harness.run.tracing import check_traced_start
+from splitbrain.harness.run.progress.live import LiveView
+from splitbrain.harness.run.watchers.assertion_reader import collect_assertions
+from splitbrain.harness.run.watchers.clock_offsets import watch_clocks
+from splitbrain.harness.run.watchers.node_follower import describe_nodes
+from splitbrain.harness.run.watchers.status_sampler import sample_statuses
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.harness_log import start_log
 from splitbrain.harness.store.resolve import check_fit

@@ -19,8 +19,21 @@ import msgspec
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, Op
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.run.client_worker import ClientWorker
-from splitbrain.harness.run.steps import Advance, Answered, Away, Back, Call, Deliver, Final, GiveUp, Hold, Round, Step, get_step_kind
+from splitbrain.harness.run.planning.steps import (
+    Advance,
+    Answered,
+    Away,
+    Back,
+    Call,
+    Deliver,
+    Final,
+    GiveUp,
+    Hold,
+    Round,
+    Step,
+    get_step_kind,
+)
+from splitbrain.harness.run.workers.client_worker import ClientWorker
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.journal import Journal
 

@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from splitbrain.harness.check.scope import ALL
+from splitbrain.harness.check.scenarios.scope import ALL
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
 from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.sweep import Case, Sweep

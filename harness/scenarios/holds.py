@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from enum import IntEnum
 
-from splitbrain.harness.check.accesses import is_write, share_table, takes_lock
+from splitbrain.harness.check.scenarios.accesses import is_write, share_table, takes_lock
 from splitbrain.harness.store.trials import Message
 
 MAX_LIKELY = 4  # holds of one request

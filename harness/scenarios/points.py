@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.harness.check.accesses import WRITING
+from splitbrain.harness.check.scenarios.accesses import WRITING
 from splitbrain.harness.core.sweep import Case
 from splitbrain.harness.scenarios.holds import Hold, Rivals, choose_fallback, find_unlocking, list_overtaken, rank_holds
 from splitbrain.harness.scenarios.scenario import Scenario, Step

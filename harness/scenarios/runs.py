@@ -27,7 +27,7 @@ from splitbrain.harness.core.protocols.cluster import Emit, Say
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.text_encoding import normalize_text
 from splitbrain.harness.report.kinds import RunReport, make_report
-from splitbrain.harness.run.live import LiveView, is_terminal
+from splitbrain.harness.run.progress.live import LiveView, is_terminal
 from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.harness.scenarios.application import Application
 from splitbrain.harness.scenarios.attaching import open_application

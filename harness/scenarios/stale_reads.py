@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from splitbrain.harness.check.accesses import share_table, takes_lock
+from splitbrain.harness.check.scenarios.accesses import share_table, takes_lock
 from splitbrain.harness.store.trials import Message, Staleness, TrialRecord
 
 FAILED = ("error", "rolled back", "not run")  # how the answer to a write begins if it has had no effect

@@ -64,12 +64,13 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     max_outage: str = ""  # a time as in schedules, such as "10s" or "2T"; a longer outage is an anomaly
     max_latency: str = ""  # likewise, for the slowest 1 % of the requests under a fault
     max_loss: str = ""  # how many seconds of acknowledged writes a fault may lose
-    steps: list[dict[str, Any]] = []  # for a directed run: replaces load and faults (harness/run/steps.py)
+    steps: list[dict[str, Any]] = []  # for a directed run: replaces load and faults (harness/run/planning/steps.py)
     crash: dict[str, Any] = {}  # for a run with one crash of a sweep: replaces load and faults (crashes.py)
     target_options: dict[str, Any] = {}
     frequent_snapshots: bool = True  # if false, so is the default of the target's option of this name
     workload_options: dict[str, Any] = {}
-    # "extended" is the load of the default faults (harness/run/default_load.py); "legacy" that of a plan that an earlier release stored.
+    # "extended" is the load of the default faults (harness/run/planning/default_load.py).
+    # "legacy" is that of a plan that an earlier release stored.
     load_style: Literal["", "extended", "legacy"] = ""
     compose: str = ""  # a running project; `locate_compose_files` moves files from here to the next field
     compose_files: list[str] = []  # this and the next three describe a disposable copy, as in `CopySource`
@@ -110,7 +111,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     env_file: list[str] = []  # this and the next are options of Compose, for a copy
     project_directory: str = ""
     named_path: str = ""  # the folder or single file that `compose` named, for which Compose may choose other `compose_files`
-    failure: str = ""  # for a row of an assessment: the only episode of the default (harness/run/failures.py)
+    failure: str = ""  # for a row of an assessment: the only episode of the default (harness/run/planning/failures.py)
     crash_places: bool = True  # the default crashes nodes at rare file operations; false in the plans of earlier releases
     tried_places: dict[str, int] = {}  # for a run of a search: how often its earlier runs have crashed a node at each place
 

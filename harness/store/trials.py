@@ -309,7 +309,7 @@ class Recorded(msgspec.Struct):
     groups     the requests that write
     only       the one finding that was asked for
     unplanned  how many requests and pairs were not yet taken up
-    scope      which kinds of trial were asked for (check/scope.py)
+    scope      which kinds of trial were asked for (check/scenarios/scope.py)
     shard      such as "2/3", if other jobs test the `elsewhere` other requests and pairs
     estimated_s  scope -> how long its trials were expected to take
     """

@@ -141,8 +141,8 @@ def check(
     seconds or as in "500ms". Likewise, `max_latency` limits the slowest 1 % of requests, and `max_loss` is how many seconds of writes a
     fault may lose. Raise UsageError if the history cannot be checked.
     """
-    from splitbrain.harness.check.case import CheckRequest
     from splitbrain.harness.check.checking import check_path
+    from splitbrain.harness.check.jobs.case import CheckRequest
 
     request = CheckRequest(as_, format, consistency, options=dict(options or {}), allow_code=allow_code)
     request = request._replace(max_outage=str(max_outage), max_latency=str(max_latency), max_loss=str(max_loss))

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
-from splitbrain.harness.check.intervals import has_killed_nodes
+from splitbrain.harness.check.timeline.intervals import has_killed_nodes
 from splitbrain.harness.clusters.backends.client_names import involves_clients
 from splitbrain.harness.core.durations import LIMITS, format_time, parse_seconds
 from splitbrain.harness.core.op import FAIL, INVOKE, Op

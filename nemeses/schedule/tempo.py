@@ -5,7 +5,7 @@ from __future__ import annotations
 import statistics
 from collections.abc import Collection
 
-from splitbrain.harness.check.stalls import has_tried_stall
+from splitbrain.harness.check.timeline.stalls import has_tried_stall
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.service import is_read_only_txn
 

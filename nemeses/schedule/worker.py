@@ -19,7 +19,7 @@ from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS, FaultPlane
 from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.run.interpreter import NEMESIS_TIMEOUT_S
+from splitbrain.harness.run.workers.interpreter import NEMESIS_TIMEOUT_S
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 from splitbrain.nemeses.schedule.parameters import combination_error, works_without_selector
 from splitbrain.nemeses.schedule.point_triggers import Arrival

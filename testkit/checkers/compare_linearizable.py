@@ -7,7 +7,7 @@ from splitbrain.checkers.linearizable.operations import operations_by_key
 from splitbrain.checkers.linearizable.search import search
 from splitbrain.checkers.linearizable.zones import find_zone_conflict
 from splitbrain.checkers.registers import LinearizableRegister
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers import oracle_linearizable as oracle
 
 MODEL = {"unique": "register", "duplicates": "register", "kv": "kv"}  # all others: cas-register

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from splitbrain.checkers.monitors import PriorityQueue, Queue, SetObject, Stack, verify_witness
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers.oracle_monitors import OPERATION_NAMES, linearizable
 
 CONTEXT = CheckContext(expected="linearizable")

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from splitbrain.checkers.objects import Linearizable, verify_witness
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers import oracle_objects as oracle
 
 LINEARIZABLE = CheckContext(expected="linearizable")

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from splitbrain.checkers.sequential import CausalRegister, PramRegister, SequentialRegister, verify_witness
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers import oracle_memory as oracle
 
 MODELS = ("sequential", "causal", "PRAM", "convergent")

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from splitbrain.checkers.sessions import MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads, verify_witness
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers import oracle_memory, oracle_sessions
 
 CHECKERS = {one.name: one for one in (MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads)}

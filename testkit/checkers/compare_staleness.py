@@ -3,7 +3,7 @@
 from splitbrain.checkers.register_arrays import read_register_arrays
 from splitbrain.checkers.staleness import Staleness, verify_witness
 from splitbrain.checkers.staleness.measure import Measurements
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers import oracle_staleness
 
 

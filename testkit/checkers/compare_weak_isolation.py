@@ -8,7 +8,7 @@ from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.checkers.weak_isolation import WeakIsolation, verify_witness
 from splitbrain.checkers.weak_isolation.checker import build_level_verdict
 from splitbrain.checkers.weak_isolation.levels import CYCLE_TYPE_BY_LEVEL, LEVELS, check_levels
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.history.arrays.session_columns import read_plume
 from splitbrain.harness.history.formats import plume
 from testkit.checkers import oracle_weak_isolation as oracle

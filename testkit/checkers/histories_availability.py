@@ -5,7 +5,7 @@ from random import Random
 
 import msgspec
 
-from splitbrain.harness.check.case import build_run_context
+from splitbrain.harness.check.jobs.case import build_run_context
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.plan import Plan, write_plan

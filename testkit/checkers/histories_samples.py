@@ -19,7 +19,7 @@ from splitbrain.checkers.predicate_g2 import PredicateG2
 from splitbrain.checkers.total_queue import TotalQueue
 from splitbrain.checkers.unique_ids import UniqueIds
 from splitbrain.checkers.watch import Watch
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.history.arrays.columns import LazyOps
 from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
 from splitbrain.harness.history.history import History

@@ -1,7 +1,7 @@
 """A naive oracle for the bank checker, and random histories with torn reads, half-applied transfers and unknown accounts."""
 
 from splitbrain.checkers.bank import Bank
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = Bank

@@ -3,7 +3,7 @@
 from itertools import pairwise, permutations
 
 from splitbrain.checkers.causal import Causal
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = Causal

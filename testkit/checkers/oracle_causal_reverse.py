@@ -3,7 +3,7 @@
 from collections import Counter
 
 from splitbrain.checkers.causal_reverse import CausalReverse
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = CausalReverse

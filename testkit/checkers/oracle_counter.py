@@ -1,7 +1,7 @@
 """A naive oracle for the counter checker, and random counters that lose or repeat adds and return stale values."""
 
 from splitbrain.checkers.counter import Counter
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = Counter

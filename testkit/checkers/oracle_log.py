@@ -6,7 +6,7 @@ Cycles are found by transitive closure. Nothing is imported from the checker exc
 from itertools import takewhile
 
 from splitbrain.checkers.log import Log
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = Log

@@ -3,7 +3,7 @@
 from itertools import combinations
 
 from splitbrain.checkers.long_fork import LongFork
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = LongFork

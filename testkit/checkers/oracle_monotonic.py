@@ -3,7 +3,7 @@
 from fractions import Fraction
 
 from splitbrain.checkers.monotonic import Monotonic
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = Monotonic

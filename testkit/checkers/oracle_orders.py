@@ -3,7 +3,7 @@
 from itertools import combinations
 
 from splitbrain.checkers.orders import Orders
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from testkit.checkers.interleave import interleave
 
 CHECKER = Orders

@@ -1,7 +1,7 @@
 """A naive oracle for the predicate G2 checker, and random tables in which an insert sometimes reads a stale state."""
 
 from splitbrain.checkers.predicate_g2 import PredicateG2
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = PredicateG2

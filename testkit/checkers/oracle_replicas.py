@@ -1,7 +1,7 @@
 """A naive oracle for the replicas checker, and random nodes that lose different writes."""
 
 from splitbrain.checkers.replicas import Replicas
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = Replicas

@@ -11,7 +11,7 @@ import random
 from collections import Counter
 from typing import Any, NamedTuple
 
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 

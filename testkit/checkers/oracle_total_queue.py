@@ -6,7 +6,7 @@
 from itertools import product
 
 from splitbrain.checkers.total_queue import TotalQueue
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = TotalQueue

@@ -1,7 +1,7 @@
 """A naive oracle for the unique-ids checker, and random services that sometimes return an id twice."""
 
 from splitbrain.checkers.unique_ids import UniqueIds
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = UniqueIds

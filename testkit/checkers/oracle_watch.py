@@ -5,7 +5,7 @@ same change, was invoked before the stream ended, and is not used for another re
 """
 
 from splitbrain.checkers.watch import Watch
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = Watch

@@ -1,7 +1,7 @@
 """Writes the folders of simulated assessments, whose losses and outages are known exactly."""
 
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import read_and_check
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.assessment import AssessedService, AssessmentRecord, Part, write_assessment
 from splitbrain.harness.store.plan import Plan

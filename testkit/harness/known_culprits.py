@@ -4,7 +4,7 @@ from random import Random
 
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT
-from splitbrain.harness.run.write_sampler import WritePool
+from splitbrain.harness.run.clients.write_sampler import WritePool
 from testkit.checkers.histories_availability import NODES, SimulatedRun, isolate, to_ns
 
 HARMS = ("empty", "tail", "scatter", "isolate")

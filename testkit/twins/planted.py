@@ -8,7 +8,7 @@ from collections import defaultdict
 from random import Random
 
 from splitbrain.checkers.registers.checker import LinearizableRegister
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.generators.simulate import SECOND, simulate
 from splitbrain.harness.core.op import FAIL, INFO, Op

@@ -10,7 +10,7 @@ from unittest import mock
 
 import msgspec
 
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.options import read_options
@@ -21,9 +21,9 @@ from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.verdict import Verdict, worst_verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.run import interpreter
-from splitbrain.harness.run.client_worker import ClientWorker
 from splitbrain.harness.run.load_driver import pace_load
+from splitbrain.harness.run.workers import interpreter
+from splitbrain.harness.run.workers.client_worker import ClientWorker
 from splitbrain.harness.store.journal import Journal
 from testkit import virtual_time
 

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.check.case import known_models
-from splitbrain.harness.check.infer import infer_model
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.jobs.case import known_models
+from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.history.read import read_history
 

@@ -1,7 +1,7 @@
 """Builds small runs and checks their fault coverage."""
 
 from splitbrain.checkers.coverage import Coverage
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import Require
 from splitbrain.harness.history.history import History

@@ -3,7 +3,7 @@
 import importlib
 import json
 
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 

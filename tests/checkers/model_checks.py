@@ -2,10 +2,10 @@
 
 import msgspec
 
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import make_checker
-from splitbrain.harness.check.protocol import CheckContext, known_models
-from splitbrain.harness.check.verify import REJECTED, check_and_verify
+from splitbrain.harness.check.interface.protocol import CheckContext, known_models
+from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.witnesses.verify import REJECTED, check_and_verify
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.arrays.columns import LazyOps

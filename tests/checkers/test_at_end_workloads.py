@@ -9,8 +9,8 @@ from splitbrain.checkers.list_append import ListAppend
 from splitbrain.checkers.orders import Orders
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.total_queue import TotalQueue
-from splitbrain.harness.check.final_state import describe_complete_data, describe_losses
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.final_reads.final_state import describe_complete_data, describe_losses
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.history.history import History
 from tests.checkers.end_state_logs import NODES, Log, S
 

@@ -11,9 +11,9 @@ import pytest
 from splitbrain.checkers.rw_register import RwRegister
 from splitbrain.checkers.serial import Serial
 from splitbrain.checkers.weak_isolation import WeakIsolation
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.options import parse_json_options
 from splitbrain.harness.history.formats import jsonl

@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.check.infer import infer_model
+from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.formats import text_objects
 from splitbrain.harness.history.read import read_history

@@ -7,8 +7,8 @@ import pytest
 
 from splitbrain.checkers.as_models import MODELS
 from splitbrain.checkers.set_full import SetFull, verify_witness
-from splitbrain.harness.check.infer import infer_model
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.history.read import read_history
 
 CORPORA = Path(__file__).resolve().parents[2].parent / "shared" / "corpora"

@@ -6,8 +6,8 @@ from splitbrain.checkers.coverage import Coverage
 from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.stats import Stats
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
-from splitbrain.harness.check.intervals import fault_intervals
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.timeline.intervals import fault_intervals
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import Require
 from splitbrain.harness.history.history import History

@@ -10,7 +10,7 @@ import pytest
 import splitbrain as sb
 from splitbrain.checkers.crash_lines import find_crash_line
 from splitbrain.checkers.crashes import Crash
-from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.cli.commands.explain_command import OutputOptions, explain_command
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.experiments.crash_names import name_crashes

@@ -3,14 +3,14 @@
 import subprocess
 import sys
 
-from splitbrain.harness.check.protocol import known_models
+from splitbrain.harness.check.interface.protocol import known_models
 from splitbrain.harness.core.registry import collect_declarations, list_registered
 
 
 def test_reading_declarations_imports_no_checker_or_large_library():
     asked = """
 import sys
-from splitbrain.harness.check.protocol import known_models
+from splitbrain.harness.check.interface.protocol import known_models
 assert len(known_models()) > 30
 large = {"numpy", "numba", "networkx", "asyncio"}
 print([name for name in sys.modules if name in large or (".checkers." in name and name.endswith(".checker"))])

@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.history.history import History
 
 

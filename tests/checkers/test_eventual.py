@@ -3,8 +3,8 @@
 import pytest
 
 from splitbrain.checkers.set_full import SetFull
-from splitbrain.harness.check.case import CheckRequest, read_case
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.jobs.case import CheckRequest, read_case
 from splitbrain.harness.check.shrink import shrink
 from tests.checkers.histories_eventual import FINAL, PAUSE, add, read, write_edn
 from tests.checkers.history_lines import check_lines, done, put

@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.checkers.registers.checker import LinearizableRegister
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.history.history import History
 

@@ -5,9 +5,9 @@ import random
 import msgspec
 import pytest
 
-from splitbrain.harness.check.case import known_models
-from splitbrain.harness.check.infer import infer_model
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.jobs.case import known_models
+from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.history.history import History

@@ -5,8 +5,8 @@ import textwrap
 import msgspec
 
 from splitbrain.checkers import invariant
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.jobs.case import CheckRequest
 from tests.checkers.history_lines import done, history
 
 BOOKED = [*done(0, "book", 7, "null"), *done(1, "book", 8, "null")]

@@ -18,8 +18,8 @@ from splitbrain.checkers.orders.arrays import find_suspects
 from splitbrain.checkers.orders.checker import Orders
 from splitbrain.checkers.sequential import checker as sequential
 from splitbrain.checkers.set_full.keyed import find_sound_sets
-from splitbrain.harness.check.protocol import CheckContext, Phase
-from splitbrain.harness.check.verify import check_and_verify
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
+from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.registry import find

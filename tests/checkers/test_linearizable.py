@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.checkers.linearizable import verify_witness
 from splitbrain.checkers.registers import LinearizableRegister
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History

@@ -10,8 +10,8 @@ from splitbrain.checkers.linearizable.compiled import search_depth_first
 from splitbrain.checkers.linearizable.operations import INFINITY, Operation, operations_by_key
 from splitbrain.checkers.linearizable.prepared import prepare
 from splitbrain.checkers.registers import LinearizableRegister
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.check.verify import check_and_verify
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.compiled import kernels
 from splitbrain.harness.compiled.policy import Policy, apply_policy
 from testkit.checkers.histories_linearizable import valid_history

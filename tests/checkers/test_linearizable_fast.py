@@ -14,9 +14,9 @@ from splitbrain.checkers.linearizable.fast import prefilter_registers
 from splitbrain.checkers.linearizable.operations import operations_by_key
 from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.checkers.stats import Stats
-from splitbrain.harness.check.infer import infer_model
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.check.verify import check_and_verify
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.jobs.infer import infer_model
+from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.arrays.columns import read_columns
 from splitbrain.harness.history.arrays.table import read_table

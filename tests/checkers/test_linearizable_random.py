@@ -10,7 +10,7 @@ from splitbrain.checkers.linearizable import window as windows
 from splitbrain.checkers.linearizable.operations import INFINITY, Operation, operations_by_key
 from splitbrain.checkers.linearizable.search import search
 from splitbrain.checkers.registers import LinearizableRegister
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers import oracle_linearizable as oracle
 from testkit.checkers.compare_linearizable import compare
 from testkit.checkers.histories_linearizable import valid_history

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.list_append import ListAppend, verify_witness
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History

@@ -15,7 +15,7 @@ from splitbrain.checkers.transactions import graph_kernels
 from splitbrain.checkers.transactions.array_graph import is_acyclic
 from splitbrain.checkers.transactions.txns import read_list_txns
 from splitbrain.harness.check.checking import CheckRequest, check_path
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.compiled.kernels import is_cold
 from splitbrain.harness.compiled.policy import Policy, apply_policy
 from splitbrain.harness.core.errors import HistoryError

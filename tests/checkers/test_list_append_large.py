@@ -13,7 +13,7 @@ from splitbrain.checkers.list_append.checker import check_list_txns as by_rules
 from splitbrain.checkers.list_append.fast_verdict import check_list_arrays
 from splitbrain.checkers.models import implied
 from splitbrain.checkers.transactions.txns import read_list_txns
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history

@@ -6,7 +6,7 @@ import random
 import pytest
 
 from splitbrain.checkers.objects import Linearizable, verify_witness
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.explain import explain_anomaly

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from splitbrain.checkers.log import Log, verify_witness
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History

@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.checkers.log_file_pattern import LogFilePattern, find_matching_lines, verify_witness
 from splitbrain.checkers.stats import Stats
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History

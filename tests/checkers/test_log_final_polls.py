@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.checkers.log import Log, verify_witness
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.check.verify import check_and_verify
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from testkit.checkers.tables import with_table

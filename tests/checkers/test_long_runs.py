@@ -13,7 +13,7 @@ from splitbrain.checkers.list_append.final_state import count_lost_appends
 from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.set_full.checker import SetFull
 from splitbrain.checkers.stats import Stats
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import Require

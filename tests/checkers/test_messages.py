@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.checkers.messages import format_metrics
 from splitbrain.checkers.messages.checker import Messages, propagation_delays, quantiles
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 

@@ -13,7 +13,7 @@ import pytest
 
 from splitbrain.checkers.list_append import checker as lists
 from splitbrain.checkers.models import implied, load_model_table
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.history.formats import jepsen_edn, jsonl

@@ -8,7 +8,7 @@ import pytest
 from splitbrain.checkers.list_append import ListAppend
 from splitbrain.checkers.models import load_model_table, model_named, prohibited, ruled_out, strongest, weakest
 from splitbrain.checkers.rw_register import RwRegister
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
 from tests.checkers.list_append_examples import serial
 

@@ -6,7 +6,7 @@ import pytest
 from splitbrain.checkers.monitors import PriorityQueue, Queue, SetObject, Stack, verify_witness
 from splitbrain.checkers.monitors.deadlines import match_deadlines
 from splitbrain.checkers.objects import Linearizable
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.monitors import PriorityQueue, Queue, SetObject, Stack, verify_witness
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.arrays.columns import read_columns
 from splitbrain.harness.history.history import History

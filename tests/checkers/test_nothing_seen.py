@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from splitbrain.harness.check.case import CheckRequest, known_models
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.jobs.case import CheckRequest, known_models
 from splitbrain.harness.history.formats import jsonl
 
 REGISTER = [("write", 1), ("write", 2)], [("read", None)]

@@ -7,7 +7,7 @@ from splitbrain.checkers.objects import Linearizable, verify_witness
 from splitbrain.checkers.objects import search as searching
 from splitbrain.checkers.objects import window as shrinking
 from splitbrain.checkers.objects.models.users import UserModel
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.history.history import History
 from testkit.checkers import histories_objects as made

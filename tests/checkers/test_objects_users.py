@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.objects import Linearizable
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.core.errors import UsageError
 from tests.checkers.object_examples import check, get_only_anomaly, history
 

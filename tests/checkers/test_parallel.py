@@ -11,9 +11,10 @@ from splitbrain.checkers.conventions import _find_initial_candidates
 from splitbrain.checkers.linearizable import compiled, fast
 from splitbrain.checkers.list_append import checker as list_append
 from splitbrain.checkers.registers import LinearizableRegister
-from splitbrain.harness.check import assumptions, checking
-from splitbrain.harness.check.case import CheckRequest
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check import checking
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.safeguards import assumptions
 from splitbrain.harness.compiled import parallel
 from splitbrain.harness.history.arrays.session_columns import SessionColumns
 from splitbrain.harness.history.formats import awdit, jsonl, plume

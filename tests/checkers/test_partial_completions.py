@@ -7,7 +7,7 @@ from splitbrain.checkers.list_append import ListAppend, verify_witness
 from splitbrain.checkers.list_append.arrays import build_list_arrays
 from splitbrain.checkers.rw_register import RwRegister
 from splitbrain.checkers.serial import Serial
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.arrays.txn_columns import read_txn_columns

@@ -14,7 +14,7 @@ from splitbrain.checkers.rw_register.phenomena import find_phenomena
 from splitbrain.checkers.rw_register.version_order import infer_assumed_claims
 from splitbrain.checkers.rw_register.versions import Versions
 from splitbrain.checkers.transactions.txns import read_register_txns
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History

@@ -11,7 +11,7 @@ from splitbrain.checkers.rw_register.array_anomalies import check_register_colum
 from splitbrain.checkers.rw_register.checker import check_register_txns
 from splitbrain.checkers.rw_register.large import facts_if_serial, try_serial_order
 from splitbrain.checkers.transactions.txns import read_register_txns
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from testkit.checkers.compare_rw_register import STRICT, corrupt_history, diff_paths, with_file_columns

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.rw_register import RwRegister, verify_witness
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from tests.checkers.list_append_examples import renumber

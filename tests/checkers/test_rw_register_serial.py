@@ -14,7 +14,7 @@ from splitbrain.checkers.rw_register.fast import has_serial_order
 from splitbrain.checkers.rw_register.large import facts_if_serial
 from splitbrain.checkers.rw_register.serial_order import PLAIN_LOOPS, OrderProblem, build_order_problem, find_serial_order, is_valid_order
 from splitbrain.checkers.transactions.txns import read_register_txns
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.compiled.policy import Policy, apply_policy
 from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
 from splitbrain.harness.history.history import History

@@ -9,8 +9,8 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.checkers import act_arrays
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.check.verify import check_and_verify
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History

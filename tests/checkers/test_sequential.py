@@ -7,7 +7,7 @@ from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.checkers.sequential import CausalRegister, PramRegister, SequentialRegister, verify_witness
 from splitbrain.checkers.sequential.programs import read_program
 from splitbrain.checkers.sequential.search import has_order
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
 from tests.checkers.sequential_examples import history, lagging
 

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from splitbrain.checkers.sequential import SequentialRegister, verify_witness
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from testkit.checkers import oracle_linearizable
 from testkit.checkers import oracle_memory as oracle
 from testkit.checkers.compare_sequential import MODELS_BY_KIND, compare

@@ -9,7 +9,7 @@ from splitbrain.checkers.serial.certificate import OrderStep
 from splitbrain.checkers.serial.checker import check_serial
 from splitbrain.checkers.serial.decide import MODELS, decide_model
 from splitbrain.checkers.transactions.txns import read_register_txns
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History

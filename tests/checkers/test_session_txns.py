@@ -11,8 +11,8 @@ from splitbrain.checkers.list_append import ListAppend, verify_witness
 from splitbrain.checkers.rw_register import RwRegister
 from splitbrain.checkers.serial import Serial
 from splitbrain.checkers.weak_isolation import WeakIsolation
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.check.verify import check_and_verify
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.cli.app import main
 from testkit.checkers.oracle_session_txns import build_history, draw_list_txns, judge_lists, judge_registers, to_registers
 

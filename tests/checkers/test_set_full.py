@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.set_full import SetFull, verify_witness
-from splitbrain.harness.check.infer import infer_model
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
+from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly

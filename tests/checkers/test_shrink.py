@@ -8,10 +8,10 @@ from splitbrain.checkers.list_append import ListAppend
 from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.checkers.shrink import objects, transactions
-from splitbrain.harness.check.case import Budget, Case, CheckRequest
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.jobs.case import Budget, Case, CheckRequest
 from splitbrain.harness.check.shrink import shrink
-from splitbrain.harness.check.verify import check_and_verify
+from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.registry import find, list_registered
 from testkit.checkers import special_purpose
 from testkit.checkers.histories_agreement import object_history, txn_history

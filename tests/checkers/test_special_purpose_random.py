@@ -10,7 +10,7 @@ from splitbrain.checkers.predicate_g2 import PredicateG2
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.transactions.txns import NEVER
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.history.history import History
 from testkit.checkers import oracle_set_full
 from testkit.checkers.special_purpose import CASES, case, compare, distribution

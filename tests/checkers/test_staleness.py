@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.checkers.staleness import Staleness, verify_witness
 from splitbrain.checkers.staleness.report import format_staleness
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History

@@ -7,7 +7,7 @@ from splitbrain.checkers.models import model_named
 from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.stats import Stats
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.history.history import History

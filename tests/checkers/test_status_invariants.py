@@ -7,7 +7,7 @@ import pytest
 
 import splitbrain as sb
 from splitbrain.checkers.status_invariants import StatusInvariants, verify_witness
-from splitbrain.harness.check.verify import check_and_verify
+from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.core.protocols.status import RULES_EVENT, Declared, StatusSample
 from splitbrain.harness.store.records import Records
 

@@ -5,10 +5,10 @@ import base64
 import msgspec
 import pytest
 
-from splitbrain.harness.check.case import CheckRequest, read_case
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.interface.signature import get_signature
+from splitbrain.harness.check.jobs.case import CheckRequest, read_case
 from splitbrain.harness.check.shrink import shrink
-from splitbrain.harness.check.signature import get_signature
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.summary import build_summary_parts
 from tests.checkers.model_checks import KEYS, check, make_main_checker, read_as_arrays
@@ -257,7 +257,7 @@ def test_guessed_model_is_named_with_the_one_that_changes_the_verdict(check_file
 
 
 def test_rival_that_was_not_tried_is_named(check_file, monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.check.assumptions.MAX_RIVAL_LINES", 4)
+    monkeypatch.setattr("splitbrain.harness.check.safeguards.assumptions.MAX_RIVAL_LINES", 4)
     assert "if it has no order: --as unordered-queue (not tried)" in check_file(*CALLS["unordered-queue"]).guess
 
 

@@ -7,9 +7,9 @@ import msgspec
 import pytest
 
 import splitbrain
-from splitbrain.harness.check import verify
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.check.verify import UNVERIFIED, check_and_verify
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.witnesses import verify
+from splitbrain.harness.check.witnesses.verify import UNVERIFIED, check_and_verify
 from splitbrain.harness.core.errors import TooManyOrders
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.registry import find

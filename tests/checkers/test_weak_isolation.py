@@ -11,8 +11,8 @@ from splitbrain.checkers.weak_isolation import WeakIsolation, verify_witness
 from splitbrain.checkers.weak_isolation.graph import BaseOrder
 from splitbrain.checkers.weak_isolation.levels import Level, check_levels
 from splitbrain.checkers.weak_isolation.reads_from import ReadsFrom
-from splitbrain.harness.check.case import known_models
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.jobs.case import known_models
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.arrays.session_columns import read_plume
 from splitbrain.harness.history.formats import plume

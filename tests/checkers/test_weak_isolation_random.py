@@ -8,7 +8,7 @@ import pytest
 from splitbrain.checkers.weak_isolation import WeakIsolation, verify_witness
 from splitbrain.checkers.weak_isolation import fast as fast_path
 from splitbrain.checkers.weak_isolation.graph import Level
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.history.arrays.session_columns import read_plume
 from splitbrain.harness.history.formats import plume
 from testkit.checkers.compare_weak_isolation import compare, diff_paths_on_file, diff_paths_on_seed, sample_history, to_plume_text

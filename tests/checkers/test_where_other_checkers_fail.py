@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.check.case import Budget, Case, CheckRequest, known_models
 from splitbrain.harness.check.checking import check_case, check_path
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.jobs.case import Budget, Case, CheckRequest, known_models
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from testkit.checkers.histories_linearizable import valid_history

@@ -13,7 +13,7 @@ from splitbrain.checkers.long_fork import LongFork
 from splitbrain.checkers.predicate_g2 import PredicateG2
 from splitbrain.checkers.total_queue import TotalQueue
 from splitbrain.checkers.unique_ids import UniqueIds
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly

@@ -8,8 +8,8 @@ from splitbrain.checkers.causal import Causal
 from splitbrain.checkers.exceptions import Exceptions
 from splitbrain.checkers.monotonic import Monotonic
 from splitbrain.checkers.replicas import Replicas
-from splitbrain.harness.check.infer import infer_model
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History

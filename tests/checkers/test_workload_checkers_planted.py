@@ -17,7 +17,7 @@ from splitbrain.checkers.predicate_g2 import PredicateG2
 from splitbrain.checkers.replicas import Replicas
 from splitbrain.checkers.total_queue import TotalQueue
 from splitbrain.checkers.unique_ids import UniqueIds
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from testkit.checkers.interleave import interleave

@@ -5,8 +5,9 @@ import os
 
 import msgspec
 
-from splitbrain.harness.check import assumptions, checking
-from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check import checking
+from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.safeguards import assumptions
 from splitbrain.harness.compiled.policy import MODE_VARIABLE, Policy, apply_policy
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.arrays import fressian_lines, pieces, reading

@@ -1,7 +1,7 @@
 """A signature with each kind of operation, and builders of the histories that are conformed to it."""
 
-from splitbrain.harness.check.conform import conform_history
-from splitbrain.harness.check.signature import ANY, BOOLEAN, INTEGER, VALUE, Operation, Shape, Signature, list_of, record, row
+from splitbrain.harness.check.interface.conform import conform_history
+from splitbrain.harness.check.interface.signature import ANY, BOOLEAN, INTEGER, VALUE, Operation, Shape, Signature, list_of, record, row
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 

@@ -4,7 +4,7 @@ import asyncio
 import time
 from types import SimpleNamespace
 
-from splitbrain.harness.check.intervals import fault_intervals
+from splitbrain.harness.check.timeline.intervals import fault_intervals
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.optional import with_defaults
@@ -13,7 +13,7 @@ from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.core.readiness import await_recovery
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.run.load_driver import LoadDriver
-from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
 from splitbrain.workloads.set import SetWorkload

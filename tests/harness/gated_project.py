@@ -26,7 +26,7 @@ from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.search.mutation import GeneratedSchedule
 from splitbrain.harness.experiments.shrink_run import write_case
-from splitbrain.harness.run.fault_notices import announce_decisions
+from splitbrain.harness.run.preflight.fault_notices import announce_decisions
 from splitbrain.harness.run.preparation import survey
 from splitbrain.harness.run.preparation.late_survey import decide_again
 from splitbrain.harness.store.plan import Plan
@@ -150,7 +150,7 @@ def imitate_project(tmp_path, monkeypatch):
     monkeypatch.setattr(fault_gate, "list_registered", lambda kind: FAULTS)
     for module in (fault_gate, driver_module, look_command):
         monkeypatch.setattr(module, "load_fault_class", classes.__getitem__)
-    monkeypatch.setattr("splitbrain.harness.run.setup.is_registered", lambda kind, name: name in classes)
+    monkeypatch.setattr("splitbrain.harness.run.planning.setup.is_registered", lambda kind, name: name in classes)
     for module in ("run.setup", "run.preparation.survey"):
         monkeypatch.setattr(f"splitbrain.harness.{module}.find", lambda kind, name: classes.get(name) or find(kind, name))
     return made

@@ -5,8 +5,8 @@ import time
 from types import SimpleNamespace
 
 from splitbrain.checkers.set_full import SetFull
-from splitbrain.harness.check.case import extract_phases
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.jobs.case import extract_phases
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.optional import with_defaults
@@ -15,7 +15,7 @@ from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.core.readiness import await_recovery
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.run.load_driver import LoadDriver
-from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
 from splitbrain.workloads.set import SetWorkload

@@ -5,8 +5,8 @@ import time
 from collections import defaultdict
 from types import SimpleNamespace
 
-from splitbrain.harness.check.case import extract_phases
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.jobs.case import extract_phases
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.optional import with_defaults
@@ -16,7 +16,7 @@ from splitbrain.harness.core.readiness import await_recovery
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.run.load_driver import LoadDriver
-from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
 from testkit import virtual_time

@@ -1,8 +1,8 @@
 """Builds and checks stored runs that lose data."""
 
 from splitbrain.checkers.set_full import SetFull
-from splitbrain.harness.check.circumstances import annotate_causes
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.explanations.circumstances import annotate_causes
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import combine_verdicts

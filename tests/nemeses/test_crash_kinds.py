@@ -5,8 +5,8 @@ import tomllib
 import msgspec
 import pytest
 
-from splitbrain.harness.check.intervals import fault_intervals, format_fault_phrase, name_fault
-from splitbrain.harness.check.unreached import list_unreached
+from splitbrain.harness.check.explanations.unreached import list_unreached
+from splitbrain.harness.check.timeline.intervals import fault_intervals, format_fault_phrase, name_fault
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.fault_gate import load_faults
 from splitbrain.harness.core.hazards import Hazards
@@ -14,8 +14,8 @@ from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.fault_backend import NO_STALLS
 from splitbrain.harness.experiments.reductions import simplify_line
 from splitbrain.harness.history.history import History
-from splitbrain.harness.run.reach import describe_reach
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.reach import describe_reach
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from splitbrain.nemeses.schedule.record import record_schedule

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.op import INVOKE, OK, Op
@@ -13,8 +13,8 @@ from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.experiments.search.composition import discover_moves
 from splitbrain.harness.experiments.search.streams import compose_streams
 from splitbrain.harness.history.history import History
-from splitbrain.harness.run.operator_faults import find_reservations
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.operator_faults import find_reservations
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule import driver as schedule_driver
 from splitbrain.targets.system_file import build_target_class

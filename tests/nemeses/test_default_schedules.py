@@ -7,9 +7,9 @@ import pytest
 
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.registry import find, list_registered
-from splitbrain.harness.run.intentions import record_intentions
+from splitbrain.harness.run.planning.setup import set_up
+from splitbrain.harness.run.preflight.intentions import record_intentions
 from splitbrain.harness.run.preparation.survey import NodeRow, SystemReport, _apply_survey
-from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule.episode_player import ESTIMATE_MARGIN, TYPICAL_EPISODE_T

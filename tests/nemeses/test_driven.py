@@ -7,12 +7,12 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.check.intervals import fault_intervals
+from splitbrain.harness.check.timeline.intervals import fault_intervals
 from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core.generators import any_of, on_threads, phases, sleep
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.history.history import History
-from splitbrain.harness.run.interpreter import Interpreter
+from splitbrain.harness.run.workers.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
 from splitbrain.nemeses.schedule.worker import NemesisWorker
 from testkit.nemeses.lab import Lab, needs_lab

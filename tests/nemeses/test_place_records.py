@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.points import PLACES, Hit
-from splitbrain.harness.run.tracing import count_places
+from splitbrain.harness.run.planning.tracing import count_places
 from splitbrain.nemeses.schedule.place_tries import PlaceTries
 from splitbrain.nemeses.schedule.point_triggers import PointTriggers
 from tests.nemeses.schedule_drivers import driver

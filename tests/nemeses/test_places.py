@@ -16,7 +16,7 @@ from splitbrain.harness.experiments.relative_cases import read_source
 from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
 from splitbrain.harness.experiments.search.strategies import AT_PLACES, TURNS, ScheduleChooser
 from splitbrain.harness.experiments.shrink_run import write_case_schedule
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.plan import Plan, plan_from_mapping
 from splitbrain.nemeses.agent.points.armed import RarePoint

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.check.tracing_harm import discard_if_tracing_harmed
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.safeguards.tracing_harm import discard_if_tracing_harmed
 from splitbrain.harness.clusters.ssh.cluster import SshCluster
 from splitbrain.harness.core.fault_gate import load_faults
 from splitbrain.harness.core.hazards import Hazards
@@ -12,7 +12,7 @@ from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.points import POINT_EFFECT, TRACED
 from splitbrain.harness.core.verdict import Verdict
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.logs import STAMP_LENGTH, RunLogs, ServiceLines
 from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule.record import record_schedule

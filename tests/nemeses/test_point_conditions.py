@@ -5,13 +5,13 @@ import tomllib
 
 import pytest
 
-from splitbrain.harness.check.run_failures import discard_if_tracer_lost
+from splitbrain.harness.check.explanations.run_failures import discard_if_tracer_lost
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.points import CallPattern, Point, format_point, translate_glob
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.experiments.reductions import ShrinkCase, remove_faults, trim_idle_time
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule.conditions import PointCondition, ScheduleEvent
 from tests.nemeses.schedule_drivers import S, driver

@@ -17,7 +17,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.check import budget
+from splitbrain.harness.check.jobs import budget
 from splitbrain.harness.clusters import service_process
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.registry import find

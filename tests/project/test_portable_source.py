@@ -35,7 +35,7 @@ LINUX_ONLY = (
 ON_NODE, OPTIONAL, GUARDED = "a path or script for a node", "read if it is there", "only reached on Linux"
 # Portable modules: what each may name, and why.
 ALLOWED = {
-    "harness/check/budget.py": {"/proc": OPTIONAL},
+    "harness/check/jobs/budget.py": {"/proc": OPTIONAL},
     "harness/clusters/clients/connect_gate.py": {"/proc": GUARDED, "prctl": GUARDED, "syscall": GUARDED},
     "harness/clusters/clients/relay_control.py": {"socket.SOCK_SEQPACKET": GUARDED, "127.x": GUARDED},
     "harness/clusters/clients/sent_data.py": {"socket.AF_NETLINK": GUARDED},
@@ -65,7 +65,7 @@ ALLOWED = {
     "harness/core/util/procfs.py": {"/proc": OPTIONAL},
     "harness/recording/state/files_helper.py": {"/proc": ON_NODE},
     "harness/recording/state/mysql_limited.py": {"/proc": ON_NODE},
-    "harness/run/clock_offsets.py": {"/proc": OPTIONAL},
+    "harness/run/watchers/clock_offsets.py": {"/proc": OPTIONAL},
     "harness/testing/calls.py": {"prctl": GUARDED},
 }
 OTHER_NAMES = {"socket.SOCK_SEQPACKET"}  # macOS has the name, but no such Unix sockets

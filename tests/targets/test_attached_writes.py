@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from splitbrain.harness.check.discarded_data import withdraw_after_discard
+from splitbrain.harness.check.safeguards.discarded_data import withdraw_after_discard
 from splitbrain.harness.core.util.procfs import parse_sockets
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.targets.local_connections import count_local_connections

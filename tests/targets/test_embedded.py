@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from splitbrain.checkers.stored_values import StoredValues, verify_witness
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import FAIL, NEMESIS, OK, Op
 from splitbrain.harness.history.history import History
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.embedded.host import Operations, ProgramStore
 from testkit.nemeses.disk_lab import needs_disks

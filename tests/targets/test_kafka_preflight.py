@@ -12,7 +12,7 @@ from splitbrain.harness.core.hazards import assess_survey
 from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.core.protocols.target import Node, PlannedLoad
 from splitbrain.harness.core.target_loading import read_target_options
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.kafka import Kafka, fixes, preflight, run_objects, run_topics, topology
 from splitbrain.targets.kafka.admin import Metadata, Partition, Quorum, Topic

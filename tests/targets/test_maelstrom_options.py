@@ -14,7 +14,7 @@ from splitbrain.harness.cli.maelstrom_app import app
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.generators import Context, lift
 from splitbrain.harness.core.op import OK, Op
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 
 
 @pytest.fixture

@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.run.absent_node import AbsentNode
+from splitbrain.harness.run.watchers.absent_node import AbsentNode
 from splitbrain.targets.mariadb.topology import explain_not_replicating
 
 

@@ -13,14 +13,14 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import make_checker
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.experiments.matrix import read_matrix_rows
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.run.client_worker import ClientWorker
-from splitbrain.harness.run.interpreter import Interpreter
+from splitbrain.harness.run.workers.client_worker import ClientWorker
+from splitbrain.harness.run.workers.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
 from splitbrain.harness.store.resolve import make_workload
 from splitbrain.targets.quorum_runtime.peer import Unreachable

@@ -4,8 +4,8 @@ import pytest
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.run.promised import update_promise
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
+from splitbrain.harness.run.preflight.promised import update_promise
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.mariadb import Mariadb
 from tests.targets.judged_surveys import default_faults, withheld

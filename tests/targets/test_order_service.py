@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.checkers.orders import Orders as OrdersChecker
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.clusters.recipes import local_programs
 from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.harness.core.options import read_options

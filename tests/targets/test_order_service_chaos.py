@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.checkers.orders import Orders as OrdersChecker
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.targets.order_service import TIMEOUT_S
 from splitbrain.targets.quorum_runtime.peer import Unreachable

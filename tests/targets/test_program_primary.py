@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.harness.clusters.client_site import site_at_addresses
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
 from splitbrain.targets.program.contract import check_contract

@@ -9,7 +9,7 @@ import zlib
 import pytest
 
 from splitbrain.checkers.registers import LinearizableRegister
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.capabilities import CasRegister, Counter, Register, RemovableSet, Replica, Set, missing

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from splitbrain.harness.core.primary_support import can_name_primary
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "raft_library" / "target.py"

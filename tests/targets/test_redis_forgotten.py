@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.harness.core.target_loading import read_target_options
-from splitbrain.harness.run.absent_node import AbsentNode
+from splitbrain.harness.run.watchers.absent_node import AbsentNode
 from splitbrain.targets.redis import Redis, topology
 
 NODES = [Node(f"n{index + 1}", index) for index in range(3)]

@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 import splitbrain as sb
-from splitbrain.harness.run import risks
+from splitbrain.harness.run.preflight import risks
 from splitbrain.targets.etcd.attached import detect_etcd
 from splitbrain.targets.mongodb import fixes as mongodb
 from splitbrain.targets.nats import fixes as nats

@@ -10,7 +10,7 @@ import pytest
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.target_loading import create_target_for_urls
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.s3 import S3
 from tests.targets.loopback_nodes import scripted_server

@@ -4,13 +4,13 @@ import asyncio
 
 import pytest
 
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.experiments import specs
 from splitbrain.harness.experiments.counterexample import build_replay_plan, convert_counterexample, read_replay
 from splitbrain.harness.experiments.spec_replay import run_replay_steps
+from splitbrain.harness.run.planning.steps import read_steps
 from splitbrain.harness.run.step_runner import StepRunner
-from splitbrain.harness.run.steps import read_steps
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import write_plan
 from splitbrain.harness.store.resolve import make_workload

@@ -9,7 +9,7 @@ from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.cli.system_files import check_origin, is_system_file
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan, write_plan
 from splitbrain.harness.store.provenance import store_plan
 from splitbrain.targets.system_file.file import read_system_file

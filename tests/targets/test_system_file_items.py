@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl
 import pytest
 
 from splitbrain.checkers.set_full.checker import SetFull
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.masking import clear_secrets, mask
 from splitbrain.harness.core.op import Op

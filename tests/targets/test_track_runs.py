@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.check.findings import read_findings
+from splitbrain.harness.check.known.findings import read_findings
 from splitbrain.harness.experiments.track import read_track_results
 from splitbrain.targets import FINDINGS
 from testkit.harness.docker_clusters import docker_unavailable_reason

@@ -7,8 +7,8 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.list_append import ListAppend
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.check.statements import annotate_statements
+from splitbrain.harness.check.explanations.statements import annotate_statements
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.core.errors import Definite, UsageError
@@ -19,7 +19,7 @@ from splitbrain.harness.experiments.reductions import ShrinkCase, simplify_sql
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.explain import explain_anomaly
 from splitbrain.harness.report.statements import MAX_SUMMARY_STATEMENTS, summarize_sql
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan, format_plan, write_plan
 from splitbrain.harness.store.results import Results
 from splitbrain.targets.mariadb import topology as mariadb_topology

@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.checkers.sequential import CausalRegister
 from splitbrain.checkers.sessions import MonotonicReads, ReadYourWrites
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.generators import limit
 from splitbrain.harness.core.generators.simulate import simulate
 from splitbrain.harness.core.op import OK, Op

@@ -9,7 +9,7 @@ from splitbrain.harness.core.generators import Context, limit
 from splitbrain.harness.core.generators.simulate import SECOND, imperfect, perfect, perfect_info, simulate
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.workload import WorkloadContext
-from splitbrain.harness.run.client_recovery import ClientRecovery
+from splitbrain.harness.run.recovery.client_recovery import ClientRecovery
 from splitbrain.workloads.lasting_keys import ENOUGH_KEYS, LastingKeys
 from splitbrain.workloads.register import RegisterWorkload
 from splitbrain.workloads.roles import Roles

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.objects import Linearizable
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.generators import limit
 from splitbrain.harness.core.generators.simulate import simulate
 from splitbrain.harness.core.op import FAIL, INFO, OK, Op

@@ -6,9 +6,9 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from splitbrain.harness.check.case import CheckRequest, read_case
 from splitbrain.harness.check.checking import make_checker
-from splitbrain.harness.check.verify import check_and_verify
+from splitbrain.harness.check.jobs.case import CheckRequest, read_case
+from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.history.formats import jsonl
 from splitbrain.harness.history.history import History
 

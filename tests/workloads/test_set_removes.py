@@ -6,12 +6,12 @@ import pytest
 
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.checkers.set_full.keyed import find_sound_sets
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.run.default_load import may_add_removes
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.default_load import may_add_removes
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan, format_plan, plan_from_mapping
 from splitbrain.workloads.set import SetWorkload
 from testkit.checkers.compare_set_full import compare

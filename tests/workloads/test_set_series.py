@@ -5,7 +5,7 @@ import pytest
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import FAIL, OK
 from splitbrain.harness.core.protocols.workload import WorkloadContext
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.workloads.set import SetWorkload
 from splitbrain.workloads.set_series import IGNORES_NAME, SET_SIZE

@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 import pytest
 
 from splitbrain.checkers.set_full.checker import SetFull
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core.generators import clients, limit
 from splitbrain.harness.core.generators.simulate import perfect, simulate
 from splitbrain.harness.core.op import INVOKE, OK, Op

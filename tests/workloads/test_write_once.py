@@ -5,7 +5,7 @@ from itertools import count
 import pytest
 
 from splitbrain.checkers.set_full.checker import SetFull
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core.errors import Indefinite
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History

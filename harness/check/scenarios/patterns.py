@@ -1,6 +1,6 @@
 """Recognizes the usual mistakes in a trial's messages, by comparing them with those of the same step without a fault.
 
-    read-modify-write      in a race, the held message is a write or a lock that follows a stale read; check/blame.py says which one
+    read-modify-write      in a race, the held message is a write or a lock that follows a stale read; blame.py says which one
     cache-aside-race       in a race, the held message fills a cache from a read elsewhere, and another request invalidated it meanwhile
     retry-without-key      an effect was carried out more often than without a fault
     early-acknowledgement  a consumer took a job and crashed or failed, its work is missing, and the job was not delivered again
@@ -17,8 +17,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from splitbrain.harness.check.accesses import share_table, takes_lock
-from splitbrain.harness.check.blame import list_stale_reads
+from splitbrain.harness.check.scenarios.accesses import share_table, takes_lock
+from splitbrain.harness.check.scenarios.blame import list_stale_reads
 from splitbrain.harness.check.scenarios.roles import is_side_table
 from splitbrain.harness.store.trials import Message, Point, TrialRecord
 

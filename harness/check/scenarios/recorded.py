@@ -11,13 +11,13 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from splitbrain.harness.check.blame import AGGREGATE, choose_stale_read
 from splitbrain.harness.check.scenarios import effects, gaps
+from splitbrain.harness.check.scenarios.blame import AGGREGATE, choose_stale_read
 from splitbrain.harness.check.scenarios.effects import Difference
 from splitbrain.harness.check.scenarios.findings import Finding
 from splitbrain.harness.check.scenarios.judge import Judge
 from splitbrain.harness.check.scenarios.replayed import MEMORY_REASON, SERVER_ERROR, remove_symptom
-from splitbrain.harness.check.scope import explain_empty_shard
+from splitbrain.harness.check.scenarios.scope import explain_empty_shard
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import CUT_SHORT, Reason
 from splitbrain.harness.store.trials import Injection, TrialLog

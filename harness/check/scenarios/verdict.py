@@ -16,14 +16,14 @@ from typing import Any, Literal, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.check.blame import StaleRead, choose_stale_read
 from splitbrain.harness.check.scenarios import effects, recorded
+from splitbrain.harness.check.scenarios.blame import StaleRead, choose_stale_read
 from splitbrain.harness.check.scenarios.facts import generalize_name
 from splitbrain.harness.check.scenarios.findings import NO_FAULT, Finding, group_findings
 from splitbrain.harness.check.scenarios.gaps import describe_guess, list_gaps, list_notes
 from splitbrain.harness.check.scenarios.judge import SEEN
 from splitbrain.harness.check.scenarios.replayed import SERVER_ERROR, remove_symptom
-from splitbrain.harness.check.scope import list_options
+from splitbrain.harness.check.scenarios.scope import list_options
 from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.trials import AT_ONCE, Injection, TrialLog, describe_unrestored

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.check.many_files import check_paths
 from splitbrain.harness.cli.options import resolve_history_path, validate_request
 from splitbrain.harness.cli.stored_verdict import format_results, use_stored_verdict

@@ -8,7 +8,7 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from splitbrain.harness.check.first_check import convert_soonest
+from splitbrain.harness.check.jobs.first_check import convert_soonest
 from splitbrain.harness.cli.options import resolve_history_path
 from splitbrain.harness.cli.stored_verdict import require_history
 from splitbrain.harness.core.util.formatting import escape_line

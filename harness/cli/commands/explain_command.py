@@ -11,9 +11,9 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
-from splitbrain.harness.check.case import Case, CheckRequest, read_recorded_case
 from splitbrain.harness.check.checking import check_case, check_run
-from splitbrain.harness.check.infer import infer_model
+from splitbrain.harness.check.jobs.case import Case, CheckRequest, read_recorded_case
+from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.check.shrink import shrink
 from splitbrain.harness.cli.options import resolve_history_path, validate_request
 from splitbrain.harness.cli.stored_verdict import choose_history_run, use_stored_verdict

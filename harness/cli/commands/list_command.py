@@ -49,7 +49,7 @@ def _build_overview(store: Path) -> Any:
     """Return a table with one row of names for each kind."""
     from rich.markup import escape
 
-    from splitbrain.harness.check.protocol import known_models
+    from splitbrain.harness.check.interface.protocol import known_models
     from splitbrain.harness.history.formats import list_format_names
 
     table = _make_table("")
@@ -78,7 +78,7 @@ def _build_registry_table(kind: str) -> Any:
 
     table = _make_table(kind, "name", "description")
     if kind == "models":
-        from splitbrain.harness.check.protocol import known_models
+        from splitbrain.harness.check.interface.protocol import known_models
 
         for name, model in sorted(known_models().items()):
             promise = f"as {model.consistency} " if model.consistency else ""

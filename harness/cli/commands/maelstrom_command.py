@@ -17,7 +17,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.check.case import MAX_NODES
+from splitbrain.harness.check.jobs.case import MAX_NODES
 from splitbrain.harness.cli.commands.maelstrom_explore import explore_command
 from splitbrain.harness.cli.commands.run_command import run_and_report
 from splitbrain.harness.cli.options import check_seed, split_list_option

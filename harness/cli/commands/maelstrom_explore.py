@@ -34,7 +34,7 @@ from splitbrain.harness.experiments.single_run import run_plan
 from splitbrain.harness.maelstrom.explore.order import Order
 from splitbrain.harness.maelstrom.explore.record import played_orders
 from splitbrain.harness.maelstrom.explore.simulation import Execution
-from splitbrain.harness.run.setup import Setup, set_up
+from splitbrain.harness.run.planning.setup import Setup, set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 

@@ -18,8 +18,8 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_run
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.cli.commands.show_command import load_or_check_results
 from splitbrain.harness.cli.options import validate_request
 from splitbrain.harness.cli.stored_verdict import format_results, warn_about_untrusted_code

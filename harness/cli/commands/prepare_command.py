@@ -21,7 +21,7 @@ def prepare_command(target: str, cluster: str, options: list[str], kernels: bool
             way_out="splitbrain prepare etcd --cluster docker, or splitbrain prepare --kernels",
         )
     if kernels:
-        from splitbrain.harness.check.prepare_kernels import prepare_kernels
+        from splitbrain.harness.check.jobs.prepare_kernels import prepare_kernels
 
         prepare_kernels()
         print("the code for checking large histories is compiled")

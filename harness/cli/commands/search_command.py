@@ -44,14 +44,14 @@ from splitbrain.harness.experiments.search.loop import SearchLoop, SearchSetting
 from splitbrain.harness.experiments.search.shrinking import find_pending_shrinks, get_case_paths, read_shrink_progress, shrink_all
 from splitbrain.harness.experiments.search.workloads import list_other_workloads
 from splitbrain.harness.experiments.series_admission import open_attached_series
-from splitbrain.harness.run.fault_notices import announce_series, confirm_named_faults
+from splitbrain.harness.run.planning.setup import choose_default_options, set_up
+from splitbrain.harness.run.preflight.fault_notices import announce_series, confirm_named_faults
 from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.decision import decide
 from splitbrain.harness.run.preparation.facts import open_system
 from splitbrain.harness.run.preparation.measured_failover import load_failover_time
 from splitbrain.harness.run.preparation.project_files import settle_project_files
 from splitbrain.harness.run.preparation.request import Request
-from splitbrain.harness.run.setup import choose_default_options, set_up
 from splitbrain.harness.store.plan import STORED_FIELDS, Plan, locate_files, read_plan
 from splitbrain.harness.store.provenance import store_plan
 from splitbrain.harness.store.resolve import load_workload_class, make_target

@@ -43,8 +43,8 @@ def load_or_check_results(folder: Path, allow_code: bool = False) -> Results:
     """Return the run's results.json. If it is missing, as after a killed run, check the run now and store the verdict."""
     if (stored := read_results(folder)) is not None:
         return stored
-    from splitbrain.harness.check.case import CheckRequest
     from splitbrain.harness.check.checking import check_run
+    from splitbrain.harness.check.jobs.case import CheckRequest
     from splitbrain.harness.cli.web.listing import is_running
     from splitbrain.harness.report.failures import isolate_failure
 

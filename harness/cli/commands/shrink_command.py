@@ -34,8 +34,8 @@ from splitbrain.harness.experiments.series_admission import open_attached_series
 from splitbrain.harness.experiments.shrink_run import Reproduction, RunShrinker, write_case
 from splitbrain.harness.report.crashes import CRASH
 from splitbrain.harness.report.statements import format_sql
+from splitbrain.harness.run.preflight.url_runs import admit_series
 from splitbrain.harness.run.preparation.request import Request
-from splitbrain.harness.run.url_runs import admit_series
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.named_faults import list_named_faults
 from splitbrain.harness.store.plan import Plan, check_attach

@@ -19,8 +19,8 @@ from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.experiments.crash_sweep import SweepRun
 from splitbrain.harness.experiments.single_run import RunEnd, complete_run
 from splitbrain.harness.run.crashes.coverage import HasSweepLoad
-from splitbrain.harness.run.crashes.needs import explain_unpromised
-from splitbrain.harness.run.live import is_terminal
+from splitbrain.harness.run.planning.crash_needs import explain_unpromised
+from splitbrain.harness.run.progress.live import is_terminal
 from splitbrain.harness.store.crashes import FAULTS, SweepSettings
 from splitbrain.harness.store.kinds import CRASH_SWEEP
 from splitbrain.harness.store.plan import Plan, locate_files

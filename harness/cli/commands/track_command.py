@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from splitbrain.harness.check.findings import RISKY, SAFE, SIDES, Finding, read_findings
+from splitbrain.harness.check.known.findings import RISKY, SAFE, SIDES, Finding, read_findings
 from splitbrain.harness.cli.commands.resumable import Series, print_cells
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.util.formatting import format_count

@@ -6,10 +6,10 @@ from msgspec.structs import replace
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.target_loading import load_target_class
-from splitbrain.harness.run.default_load import find_loss_workload
-from splitbrain.harness.run.failures import TAKEOVER_T, Failure
+from splitbrain.harness.run.planning.default_load import find_loss_workload
+from splitbrain.harness.run.planning.failures import TAKEOVER_T, Failure
+from splitbrain.harness.run.planning.setup import Setup, set_up
 from splitbrain.harness.run.preparation.decision import Decision
-from splitbrain.harness.run.setup import Setup, set_up
 from splitbrain.harness.store.assessment import POWER_CUT
 from splitbrain.harness.store.resolve import has_database
 from splitbrain.harness.store.results import Results

@@ -32,12 +32,12 @@ from splitbrain.harness.experiments.single_run import CRASH_FILE, ERROR_FILE, Hi
 from splitbrain.harness.report.assessment.folder import finish_folder, share_part_files
 from splitbrain.harness.report.assessment.rows import format_progress, get_assessed
 from splitbrain.harness.report.failures import isolate_failure
-from splitbrain.harness.run.failures import Layout, design_failure
+from splitbrain.harness.run.planning.failures import Layout, design_failure
+from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.selection import UNTOUCHED
-from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import (
     ALL_FAILURES,

@@ -11,13 +11,13 @@ from msgspec.structs import replace
 
 from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation.decision import Decision, decide
 from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import narrow_selection
 from splitbrain.harness.run.preparation.selection import find_main_unknown_cluster
 from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport
-from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.assessment import AssessedService
 from splitbrain.harness.store.plan import Plan
 

@@ -15,9 +15,9 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
-from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
+from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.target import Target, get_failover_time
 from splitbrain.harness.experiments.batch import run_in_subprocess

@@ -24,7 +24,7 @@ from splitbrain.harness.core.protocols.target import node_names
 from splitbrain.harness.core.registry import find, is_registered
 from splitbrain.harness.experiments.search.credit import Step, TraitScores
 from splitbrain.harness.experiments.search.mutation import GeneratedSchedule
-from splitbrain.harness.run.setup import Setup, set_up
+from splitbrain.harness.run.planning.setup import Setup, set_up
 from splitbrain.harness.store.plan import Plan
 
 SAMPLE_SIZE = 1000  # roughly this many random faults are sampled to discover the moves

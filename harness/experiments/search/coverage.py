@@ -12,7 +12,7 @@ from splitbrain.harness.experiments.search.chains import CHAIN
 from splitbrain.harness.experiments.search.composition import DEFAULT_NAMES, Moves
 from splitbrain.harness.experiments.search.episodes import MEMBERSHIP_EPISODE
 from splitbrain.harness.experiments.search.loop import SearchLoop
-from splitbrain.harness.run.fault_notices import EFFECTS_NEEDING_OWN_NODES
+from splitbrain.harness.run.preflight.fault_notices import EFFECTS_NEEDING_OWN_NODES
 
 UNSEARCHABLE_FAULTS = frozenset({"command"})  # it needs a line in a schedule
 MAX_LISTED = 10

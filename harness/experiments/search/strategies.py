@@ -24,7 +24,7 @@ from splitbrain.harness.experiments.search.election_lines import ElectionLine, m
 from splitbrain.harness.experiments.search.episodes import NO_BACKGROUND, choose_background, compose_episodes
 from splitbrain.harness.experiments.search.mutation import GeneratedSchedule, mutate_schedule
 from splitbrain.harness.experiments.search.streams import compose_streams
-from splitbrain.harness.run.setup import check_points_supported, set_up
+from splitbrain.harness.run.planning.setup import check_points_supported, set_up
 from splitbrain.harness.store.plan import Plan
 
 EPISODES, CHAINS, COMPOSED, MUTATED, DRAWN = "episodes", "chains", "composed", "mutated", "drawn"

@@ -10,7 +10,7 @@ import msgspec
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.target import node_names
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
 

@@ -20,7 +20,7 @@ from splitbrain.harness.maelstrom.explore.order import Order
 from splitbrain.harness.maelstrom.explore.search import OrderPlayer, pin_to_core
 from splitbrain.harness.maelstrom.explore.simulation import SIMULATED_RUN_ID, Execution
 from splitbrain.harness.maelstrom.network import MessageNetwork
-from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.store.messages import MESSAGES_FILE, MessageJournal
 
 LOG_TIMESTAMP, MAX_REPLAYS = "00:00:00.000 ", 5

@@ -23,7 +23,7 @@ from splitbrain.harness.maelstrom.explore.order import Order
 from splitbrain.harness.maelstrom.explore.simulation import Execution, Simulation, WakeStatistics
 from splitbrain.harness.maelstrom.explore.starter import ProgramStarter
 from splitbrain.harness.maelstrom.launch import explain_exec_error
-from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.run.planning.setup import Setup
 
 NO_SUCCESS = "no operation succeeded"
 

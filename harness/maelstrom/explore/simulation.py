@@ -20,7 +20,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from splitbrain.harness.check.protocol import Phase
+from splitbrain.harness.check.interface.protocol import Phase
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, summarize_error
 from splitbrain.harness.core.generators import PENDING, Context, Generator, Thread
 from splitbrain.harness.core.generators.basic import lift
@@ -35,7 +35,7 @@ from splitbrain.harness.maelstrom.explore.program import NodeProgram, wait_for_a
 from splitbrain.harness.maelstrom.explore.starter import ProgramStarter
 from splitbrain.harness.maelstrom.pipes import NEWLINE_HINT, describe_partial_line
 from splitbrain.harness.maelstrom.services import QUIET_PERIOD_S, create_services
-from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.run.planning.setup import Setup
 
 MAX_TIMER_WAIT_S, PASSIVE_AFTER_S = (
     1.0,

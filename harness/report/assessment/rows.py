@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost, has_lost_first_writes
 from splitbrain.harness.check.assessment import lacks_only_time
-from splitbrain.harness.check.write_account import may_hide_loss
+from splitbrain.harness.check.losses.write_account import may_hide_loss
 from splitbrain.harness.core.durations import format_upper_bound
 from splitbrain.harness.core.fault_costs import LOSS_UNPROMISED
 from splitbrain.harness.core.util.formatting import escape_line, format_count

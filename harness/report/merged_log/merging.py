@@ -12,7 +12,7 @@ from itertools import islice
 from operator import attrgetter
 from pathlib import Path
 
-from splitbrain.harness.check.case import Case
+from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.merged_log.entries import Entry, format_entries, make_own_entry

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.check.episodes import list_plays
-from splitbrain.harness.check.intervals import FaultInterval, describe_value, get_heal_evidence, name_fault
-from splitbrain.harness.check.primary_terms import find_primary_terms
+from splitbrain.harness.check.timeline.episodes import list_plays
+from splitbrain.harness.check.timeline.intervals import FaultInterval, describe_value, get_heal_evidence, name_fault
+from splitbrain.harness.check.timeline.primary_terms import find_primary_terms
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.util.formatting import merge_repeats
 from splitbrain.harness.core.util.node_labels import label_nodes, split_quoted_output

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.check.case import read_recorded_case
+from splitbrain.harness.check.jobs.case import read_recorded_case
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report.assessment import remarks, rows
 from splitbrain.harness.report.assessment.headline import write_headline

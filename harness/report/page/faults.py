@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, format_fault_phrase
+from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals, format_fault_phrase
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.history.history import History
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.harness.check.inside import get_period
-from splitbrain.harness.check.intervals import format_fault_phrase
+from splitbrain.harness.check.interface.inside import get_period
+from splitbrain.harness.check.timeline.intervals import format_fault_phrase
 from splitbrain.harness.core.verdict import Anomaly, Wrote
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.explain import explain_anomaly

@@ -28,9 +28,9 @@ from bokeh.models import (
 )
 from bokeh.plotting import figure
 
-from splitbrain.harness.check.inside import get_period
-from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, format_fault_phrase, list_fault_labels
-from splitbrain.harness.check.primary_terms import Term, find_primary_terms
+from splitbrain.harness.check.interface.inside import get_period
+from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals, format_fault_phrase, list_fault_labels
+from splitbrain.harness.check.timeline.primary_terms import Term, find_primary_terms
 from splitbrain.harness.core.util.formatting import escape_line, shorten
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdict import Anomaly

@@ -14,7 +14,7 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from splitbrain.harness.check.case import Case
+from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.masking import mask_urls
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.check.operator_commands import format_command_name
+from splitbrain.harness.check.timeline.operator_commands import format_command_name
 from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
 from splitbrain.harness.core.util.command_output import find_last_message
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from splitbrain.harness.check.operator_commands import COMMAND
+from splitbrain.harness.check.timeline.operator_commands import COMMAND
 from splitbrain.harness.clusters.backends.crash_states import format_crash_state
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS, format_damaged_files
 from splitbrain.harness.core.aliases import format_exclusions, format_name_list

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 from xml.etree.ElementTree import Element
 
-from splitbrain.harness.check.intervals import FaultInterval, format_fault_phrase
+from splitbrain.harness.check.timeline.intervals import FaultInterval, format_fault_phrase
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.report.pictures.scene import Scene
 from splitbrain.harness.report.pictures.svg import CHAR_WIDTH, add, measure, shorten

@@ -11,9 +11,9 @@ from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 from xml.etree.ElementTree import Element
 
-from splitbrain.harness.check.final_state import ON_SOME_NODES
-from splitbrain.harness.check.intervals import format_fault_phrase
-from splitbrain.harness.check.primary_terms import find_primary_terms
+from splitbrain.harness.check.final_reads.final_state import ON_SOME_NODES
+from splitbrain.harness.check.timeline.intervals import format_fault_phrase
+from splitbrain.harness.check.timeline.primary_terms import find_primary_terms
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Loss
 from splitbrain.harness.report.chart import choose_ticks

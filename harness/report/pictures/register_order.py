@@ -11,7 +11,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.check.longest_order import Specification, find_longest_order
+from splitbrain.harness.check.witnesses.longest_order import Specification, find_longest_order
 from splitbrain.harness.report.pictures.op_text import encode, format_difference, format_value
 
 Quote = Mapping[str, Any]

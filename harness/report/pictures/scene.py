@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from functools import cached_property
 from typing import Any
 
-from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
+from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import label_nodes

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from splitbrain.harness.check.scope import describe_limits
+from splitbrain.harness.check.scenarios.scope import describe_limits
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.report.headline import REST_LABEL, list_hints
 from splitbrain.harness.report.outline import COVERAGE_LABEL, Entry, Outline, Part, ReportedCase, escape_parts, format_parts

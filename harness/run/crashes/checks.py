@@ -8,10 +8,10 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import make_checker
-from splitbrain.harness.check.protocol import CheckContext, Phase
-from splitbrain.harness.check.verify import check_and_verify
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
+from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.compiled.policy import NotCompiled, run_without_compiling
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
@@ -19,7 +19,7 @@ from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.run.crashes.session import Session
-from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.store.results import Results, combine_verdicts
 
 NODE_CHECKERS = (CheckerSpec("not-recovered"), CheckerSpec("unexpected-exit"))

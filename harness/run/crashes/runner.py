@@ -45,14 +45,14 @@ from splitbrain.harness.run.crashes.checks import check_session
 from splitbrain.harness.run.crashes.coverage import classify_op
 from splitbrain.harness.run.crashes.edges import Padder
 from splitbrain.harness.run.crashes.loads import load_one_write, load_until_delete, load_until_point
-from splitbrain.harness.run.crashes.needs import get_effect
 from splitbrain.harness.run.crashes.outcome import CrashOutcome, explain_miss, explain_other_state, explain_unreached, is_missed_as
 from splitbrain.harness.run.crashes.scene import archive_folder, describe_calls, describe_step, list_write_outcomes
 from splitbrain.harness.run.crashes.session import Session
 from splitbrain.harness.run.crashes.watch import CallWatch
-from splitbrain.harness.run.final_wait import wait_until_in_sync
-from splitbrain.harness.run.promised import update_promise
-from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.run.planning.crash_needs import get_effect
+from splitbrain.harness.run.planning.setup import Setup
+from splitbrain.harness.run.preflight.promised import update_promise
+from splitbrain.harness.run.recovery.final_wait import wait_until_in_sync
 from splitbrain.harness.store.crashes import FAULTS, NOT_INJECTED, Crash, LastCall, Scene
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.results import Results

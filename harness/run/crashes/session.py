@@ -15,11 +15,11 @@ from splitbrain.harness.core.protocols.capabilities import is_blocking
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.run.client_worker import ClientWorker
-from splitbrain.harness.run.final_phase import FINAL_LIMIT_S, LARGE_READ_TIMEOUT_S
-from splitbrain.harness.run.interpreter import Interpreter
 from splitbrain.harness.run.load_driver import SLACK_S
-from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.run.planning.setup import Setup
+from splitbrain.harness.run.recovery.final_phase import FINAL_LIMIT_S, LARGE_READ_TIMEOUT_S
+from splitbrain.harness.run.workers.client_worker import ClientWorker
+from splitbrain.harness.run.workers.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
 
 MAX_FAILED_OPS = 3  # in a row without an answer; the node is then down, and more load would only wait for the clients' backoff

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 import msgspec
 import yaml
 
-from splitbrain.harness.check.fixes import list_companions
+from splitbrain.harness.check.remedies.fixes import list_companions
 from splitbrain.harness.clusters.docker.copies.blueprint import escape_dollars
 from splitbrain.harness.clusters.docker.launches import LAUNCHES_EVENT, ServiceLaunch
 from splitbrain.harness.core.errors import SplitbrainError

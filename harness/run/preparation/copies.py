@@ -71,7 +71,7 @@ def _attach_to_copy(plan: Plan, is_application: bool = False, reuse_images: bool
     """Start one copy, and make it the plan's during the block."""
     from splitbrain.harness.clusters.docker.copies.lifecycle import CopySettings, open_copy
     from splitbrain.harness.clusters.docker.copies.user_commands import export_variables
-    from splitbrain.harness.run.disk_needs import build_disk_request
+    from splitbrain.harness.run.planning.disk_needs import build_disk_request
     from splitbrain.harness.run.preparation.startup import read_ready_timeout
 
     disks = DiskRequest() if is_application else build_disk_request(plan)  # an application's `target` is its scenario file

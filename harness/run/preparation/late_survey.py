@@ -10,12 +10,12 @@ import msgspec
 from splitbrain.harness.clusters.admission import CONSENT_HINT, NOTHING_WRITTEN, describe_reach, print_notices
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.cluster import Cluster
+from splitbrain.harness.run.planning.setup import Setup, check_faults
 from splitbrain.harness.run.preparation.consent import describe_derived_settings
 from splitbrain.harness.run.preparation.decision import Decision, decide
 from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport, inspect_ready_system
-from splitbrain.harness.run.setup import Setup, check_faults
 from splitbrain.harness.store.plan import format_plan
 from splitbrain.harness.store.provenance import store_plan
 from splitbrain.harness.store.resolve import get_faulted_plan

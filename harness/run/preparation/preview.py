@@ -10,12 +10,12 @@ from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation.decision import decide
 from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import suggest_plan
 from splitbrain.harness.run.preparation.survey import Preview, ProjectReport, SystemReport
-from splitbrain.harness.run.setup import set_up
 
 
 def add_preview(request: Request, facts: Facts, system: SystemReport) -> None:

@@ -12,7 +12,7 @@ import msgspec
 from splitbrain.harness.core.behind import select_own_options
 from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.target_loading import format_target_options, load_target_class
-from splitbrain.harness.run.default_load import choose_loss_workload
+from splitbrain.harness.run.planning.default_load import choose_loss_workload
 from splitbrain.harness.run.preparation.survey import (
     ProjectReport,
     SystemReport,

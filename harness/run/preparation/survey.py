@@ -47,7 +47,7 @@ from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.target_loading import load_target_class, read_target_options
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.user_code import call_hook, to_user_error
-from splitbrain.harness.run.fault_notices import EFFECTS_NEEDING_OWN_NODES
+from splitbrain.harness.run.preflight.fault_notices import EFFECTS_NEEDING_OWN_NODES
 from splitbrain.harness.run.preparation.application import Api, ApplicationReport, OpenApi, inspect_application
 from splitbrain.harness.run.preparation.relations import inspect_separately, note_outside_manager
 from splitbrain.harness.run.preparation.unknown_services import UnknownService, find_unknown_services

@@ -5,12 +5,15 @@ from unittest.mock import ANY, MagicMock
 
 import pytest
 
-from splitbrain.harness.check import checking, crash_sweep, fault_costs, fixes, known_findings
-from splitbrain.harness.check.case import Budget, Case, CheckRequest
+from splitbrain.harness.check import checking, crash_sweep
 from splitbrain.harness.check.checking import check_case, check_path, check_run, make_checker, read_and_check
-from splitbrain.harness.check.protocol import CheckContext, Phase, known_models
-from splitbrain.harness.check.run_facts import ERROR_FILE
-from splitbrain.harness.check.signature import INTEGER, Operation, Signature
+from splitbrain.harness.check.explanations.run_facts import ERROR_FILE
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase, known_models
+from splitbrain.harness.check.interface.signature import INTEGER, Operation, Signature
+from splitbrain.harness.check.jobs.case import Budget, Case, CheckRequest
+from splitbrain.harness.check.known import known_findings
+from splitbrain.harness.check.losses import fault_costs
+from splitbrain.harness.check.remedies import fixes
 from splitbrain.harness.core import registry
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
@@ -90,7 +93,7 @@ class Bench:
 @pytest.fixture
 def bench(monkeypatch, tmp_path):
     known_models()  # a module that is first imported during a test would keep the made-up registry
-    monkeypatch.setattr("splitbrain.harness.check.verify.verify_verdict", lambda checker, history, verdict: verdict)
+    monkeypatch.setattr("splitbrain.harness.check.witnesses.verify.verify_verdict", lambda checker, history, verdict: verdict)
     return Bench(monkeypatch, tmp_path)
 
 

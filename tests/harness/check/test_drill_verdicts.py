@@ -14,9 +14,9 @@ from splitbrain.harness.experiments.search.coverage import describe_coverage
 from splitbrain.harness.report.advice import _advise_on_durability
 from splitbrain.harness.report.panels.commands import summarize_commands
 from splitbrain.harness.report.summary import build_summary_parts, describe_system
-from splitbrain.harness.run.fault_notices import announce_decisions
-from splitbrain.harness.run.interpreter import Interpreter
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
+from splitbrain.harness.run.preflight.fault_notices import announce_decisions
+from splitbrain.harness.run.workers.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results

@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.harness.check import checking
-from splitbrain.harness.check.case import CheckRequest
-from splitbrain.harness.check.observed import has_observations
+from splitbrain.harness.check.interface.observed import has_observations
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.check.scenarios.judge import Judge
 from splitbrain.harness.check.scenarios.verdict import check_trials
 from splitbrain.harness.core.op import Op

@@ -7,8 +7,9 @@ import select
 import pytest
 
 from splitbrain.checkers.registers.checker import LinearizableRegister
-from splitbrain.harness.check import budget, many_files
-from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check import many_files
+from splitbrain.harness.check.jobs import budget
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.cli.app import main
 
 LINES = (

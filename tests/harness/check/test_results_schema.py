@@ -6,8 +6,8 @@ from pathlib import Path
 import jsonschema
 import pytest
 
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.store.results import format_schema, make_error_results
 from tests.harness.lossy_runs import check_lossy_history, make_lossy_history
 

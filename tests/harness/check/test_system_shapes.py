@@ -9,11 +9,11 @@ import pytest
 from splitbrain.checkers.exercised import nodes_without_final
 from splitbrain.checkers.provoked import assume_declared, find_fault_gaps
 from splitbrain.checkers.set_full import SetFull
-from splitbrain.harness.check.case import extract_phases
-from splitbrain.harness.check.failovers import find_all_failovers
-from splitbrain.harness.check.final_refusals import find_excused_followers
-from splitbrain.harness.check.intervals import FaultInterval
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.final_reads.final_refusals import find_excused_followers
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.jobs.case import extract_phases
+from splitbrain.harness.check.timeline.failovers import find_all_failovers
+from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.clusters.replicas.differences import find_differences
 from splitbrain.harness.core import followers
 from splitbrain.harness.core.errors import Definite, NotLeader, SetupError, UsageError
@@ -27,9 +27,9 @@ from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.readiness import await_ready
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.run.active_faults import ActiveFaults
-from splitbrain.harness.run.leader_routes import FollowerRefusals
-from splitbrain.harness.run.primary_watcher import PrimaryWatcher
+from splitbrain.harness.run.clients.leader_routes import FollowerRefusals
+from splitbrain.harness.run.watchers.active_faults import ActiveFaults
+from splitbrain.harness.run.watchers.primary_watcher import PrimaryWatcher
 from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.events import EventLog, read_events
 from splitbrain.nemeses.schedule.driver import ScheduleDriver

@@ -10,9 +10,9 @@ from splitbrain.checkers.registers import LinearizableRegister
 from splitbrain.checkers.sequential import CausalRegister
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.harness.check.case import Budget, CheckRequest, read_case
 from splitbrain.harness.check.checking import check_path
-from splitbrain.harness.check.infer import infer_model
+from splitbrain.harness.check.jobs.case import Budget, CheckRequest, read_case
+from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.read import read_history

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import typer
 
-from splitbrain.harness.check.copies import add_copy_facts
+from splitbrain.harness.check.explanations.copies import add_copy_facts
 from splitbrain.harness.cli.app import app, main
 from splitbrain.harness.cli.commands import look_command, run_command, search_command
 from splitbrain.harness.cli.option_groups import ContainerOptions, LimitOptions, ProjectOptions

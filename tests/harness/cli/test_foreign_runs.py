@@ -9,7 +9,7 @@ import zipfile
 
 import pytest
 
-from splitbrain.harness.check.case import CheckRequest, read_case
+from splitbrain.harness.check.jobs.case import CheckRequest, read_case
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.store.plan import Plan, read_plan

@@ -12,8 +12,8 @@ import pytest
 from splitbrain.harness.core.durations import parse_seconds
 from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.core.util.text_encoding import normalize_text
-from splitbrain.harness.run.default_load import accepts_loss
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.default_load import accepts_loss
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store import toml_file
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.toml_file import load_toml

@@ -14,14 +14,14 @@ import pytest
 from rich.console import Console
 
 import splitbrain as sb
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_run
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.cli.commands import repeat_command
 from splitbrain.harness.cli.stored_verdict import read_results
 from splitbrain.harness.core.sweep import Case, Sweep
 from splitbrain.harness.experiments.single_run import RunEnd
 from splitbrain.harness.report.kinds import make_report
-from splitbrain.harness.run.live import LiveView
+from splitbrain.harness.run.progress.live import LiveView
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.kinds import list_recordings
 from splitbrain.harness.store.plan import Plan, read_plan

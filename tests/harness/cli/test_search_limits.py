@@ -5,7 +5,7 @@ import json
 import pytest
 
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import read_plan
 from tests.harness.experiments.mock_runs import Runs
 

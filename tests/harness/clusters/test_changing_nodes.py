@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
-from splitbrain.harness.check.discarded_data import withdraw_after_discard
+from splitbrain.harness.check.safeguards.discarded_data import withdraw_after_discard
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.clusters.docker.copies.recreation import CopyContainers
 from splitbrain.harness.clusters.docker.copies.successors import Successor

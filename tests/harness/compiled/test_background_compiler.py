@@ -13,8 +13,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.check import background_compiler
-from splitbrain.harness.check.background_compiler import LOCK_FILE, _lower_priority
+from splitbrain.harness.check.jobs import background_compiler
+from splitbrain.harness.check.jobs.background_compiler import LOCK_FILE, _lower_priority
 from splitbrain.harness.compiled import cache, policy
 from splitbrain.harness.compiled.signatures import read_signatures
 from splitbrain.harness.core.registry import list_registered

@@ -8,7 +8,7 @@ import sys
 import msgspec
 import pytest
 
-from splitbrain.harness.check import prepare_kernels
+from splitbrain.harness.check.jobs import prepare_kernels
 from splitbrain.harness.compiled import cache, kernels
 from splitbrain.harness.compiled.policy import NotCompiled, Policy, apply_policy, use_kernels
 from tools.kernel_signatures import list_called_kernels

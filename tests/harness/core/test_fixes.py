@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
-from splitbrain.harness.check.fixes import list_open_risks
-from splitbrain.harness.check.known_findings import match_known_finding
+from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.known.known_findings import match_known_finding
+from splitbrain.harness.check.remedies.fixes import list_open_risks
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.report.advice import advise_on_violation

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.check.budget import Job, run_jobs
+from splitbrain.harness.check.jobs.budget import Job, run_jobs
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.util import memory

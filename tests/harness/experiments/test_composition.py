@@ -13,7 +13,7 @@ from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
 from splitbrain.harness.experiments.search.credit import Step, TraitScores, credit_steps
 from splitbrain.harness.experiments.search.loop import SearchLoop, SearchSettings
 from splitbrain.harness.experiments.search.strategies import COMPOSED, TURNS
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule.line import COMMON_KEYS
 

@@ -7,7 +7,7 @@ import pytest
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.experiments import specs
 from splitbrain.harness.experiments.counterexample import build_replay_plan, convert_counterexample, read_replay
-from splitbrain.harness.run.steps import read_steps
+from splitbrain.harness.run.planning.steps import read_steps
 from tests.harness.counterexamples import STALE_READ, parse_actions
 
 NUMBERS = ("v", "clock", "by")  # parameters of actions; the others are nodes or clients

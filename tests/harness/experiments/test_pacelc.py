@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from splitbrain.checkers.staleness import Staleness
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.cli.commands.pacelc_command import select_levels
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op

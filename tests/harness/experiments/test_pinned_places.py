@@ -2,7 +2,7 @@
 
 import json
 
-from splitbrain.harness.check.intervals import fault_intervals
+from splitbrain.harness.check.timeline.intervals import fault_intervals
 from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.verdict import Episode, Example, Happened
 from splitbrain.harness.experiments.pinned_places import pin_places

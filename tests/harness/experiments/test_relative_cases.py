@@ -14,7 +14,7 @@ from splitbrain.harness.experiments.reductions import EpisodeCase, ShrinkCase, l
 from splitbrain.harness.experiments.relative_cases import SOURCE_FILE, list_relative_cases, read_source, read_written_case
 from splitbrain.harness.experiments.relative_lines import name_numbered_lines, remove_lines
 from splitbrain.harness.experiments.shrink_run import Attempt, RunShrinker, write_case_schedule
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from tests.harness.fault_histories import make_fault_history

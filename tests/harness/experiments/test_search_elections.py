@@ -24,8 +24,8 @@ from splitbrain.harness.experiments.search.credit import Step, TraitScores
 from splitbrain.harness.experiments.search.election_lines import ROLES, ElectionLine, learn_election_lines, merge_election_lines
 from splitbrain.harness.experiments.search.episodes import BACKGROUNDS, NO_BACKGROUND, compose_episodes
 from splitbrain.harness.experiments.search.workloads import switch_workload
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation.survey import BROKEN_PREFIX, NodeRow, ProjectReport, SystemReport
-from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.logs import LogLine
 from splitbrain.harness.store.plan import Plan, read_plan, write_plan
 from splitbrain.harness.store.toml_file import load_toml

@@ -5,8 +5,8 @@ import json
 import msgspec
 import pytest
 
-from splitbrain.harness.check.findings import SIDES, read_findings
-from splitbrain.harness.check.key_facts import locate_anomaly
+from splitbrain.harness.check.known.findings import SIDES, read_findings
+from splitbrain.harness.check.known.key_facts import locate_anomaly
 from splitbrain.harness.cli.commands import track_command
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.workload import WorkloadContext

@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.harness import history as history_package
 from splitbrain.harness.check import checking
-from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.cli.commands.check_command import check_command
 from splitbrain.harness.compiled.kernels import Kernel, _pack_argument
 from splitbrain.harness.compiled.signatures import read_signatures

@@ -8,8 +8,9 @@ import numpy as np
 import pytest
 
 from splitbrain.checkers.stats import tally
-from splitbrain.harness.check import assumptions, checking
-from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check import checking
+from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.safeguards import assumptions
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.arrays import edn_scan, pieces, txn_kernels
 from splitbrain.harness.history.arrays.edn_lines import read_edn_lines

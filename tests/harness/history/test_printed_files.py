@@ -2,8 +2,8 @@
 
 import pytest
 
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.jobs.case import CheckRequest
 from tests.checkers.histories_eventual import FINAL, add, read, write_edn
 
 LOG_PREFIX = b"2024-05-01 10:00:00,001{GMT}\tINFO\t[jepsen worker 0] jepsen.util: "

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from splitbrain.checkers.bank import Bank
-from splitbrain.harness.check.infer import infer_model
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
 from splitbrain.harness.history.formats import detect_format

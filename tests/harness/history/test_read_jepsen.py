@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History

@@ -7,8 +7,8 @@ import zipfile
 
 import pytest
 
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.formats import detect_format
 from splitbrain.harness.history.read import read_history

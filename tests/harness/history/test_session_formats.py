@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from splitbrain.harness.check.infer import infer_model
+from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.arrays.session_columns import get_session_columns, read_awdit, read_cobra, read_plume
 from splitbrain.harness.history.formats import awdit, plume

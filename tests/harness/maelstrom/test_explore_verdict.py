@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.check.verify import REJECTED
+from splitbrain.harness.check.witnesses.verify import REJECTED
 from splitbrain.harness.cli.commands.maelstrom_explore import ExploreResult, _report_no_anomaly
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.verdict import Verdict

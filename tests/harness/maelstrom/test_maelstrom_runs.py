@@ -2,8 +2,8 @@
 
 import pytest
 
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
 from tests.checkers.histories_eventual import FINAL, PAUSE, add, read, write_edn

@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.check.blame import choose_stale_read
+from splitbrain.harness.check.scenarios.blame import choose_stale_read
 from splitbrain.harness.check.scenarios.judge import Judge
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.scenarios.stale_reads import mark_stale_reads

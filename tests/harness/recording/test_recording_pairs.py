@@ -5,7 +5,7 @@ import uuid
 
 import pytest
 
-from splitbrain.harness.check.scope import Stage
+from splitbrain.harness.check.scenarios.scope import Stage
 from splitbrain.harness.recording.choosing import MAX_ALIKE, Link, list_pairs
 from tests.harness.recorded_footprints import book, record
 from tests.harness.simulated_recording import RecordedApplication, count_rows, list_names

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.check.scope import Stage
+from splitbrain.harness.check.scenarios.scope import Stage
 from splitbrain.harness.recording import choosing
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.scenarios.facts import sanitize_command

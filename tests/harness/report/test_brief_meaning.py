@@ -7,8 +7,8 @@ from xml.etree import ElementTree
 import pytest
 
 from splitbrain.harness.check.crash_sweep import convert_sweep
-from splitbrain.harness.check.intervals import FaultInterval, list_fault_labels
 from splitbrain.harness.check.scenarios.verdict import check_trials
+from splitbrain.harness.check.timeline.intervals import FaultInterval, list_fault_labels
 from splitbrain.harness.core.sweep import Coverage
 from splitbrain.harness.report import brief
 from splitbrain.harness.report.junit import write_junit

@@ -17,7 +17,7 @@ from splitbrain.harness.report import summary
 from splitbrain.harness.report.brief import OPTIONAL, count_rows, format_brief
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.summary import ALERT_LABELS
-from splitbrain.harness.run.live import LiveView
+from splitbrain.harness.run.progress.live import LiveView
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from testkit.harness.trial_logs import make_buggy_log, make_double_charge, make_log, make_valid_log

@@ -12,7 +12,7 @@ from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core.protocols.cluster import NodeLocation
 from splitbrain.harness.report.chart import HEIGHT, WIDTH, choose_ticks, draw_line_chart
 from splitbrain.harness.report.panels.clocks import draw_clock_chart, format_clock_table
-from splitbrain.harness.run.clock_offsets import compute_offsets, watch_clocks
+from splitbrain.harness.run.watchers.clock_offsets import compute_offsets, watch_clocks
 from splitbrain.nemeses.agent.clock import vdso
 from splitbrain.nemeses.agent.clock.offsets import measure_offsets
 

@@ -9,7 +9,7 @@ from splitbrain.checkers.list_append.checker import check_list_txns as lists
 from splitbrain.checkers.rw_register import RwRegister
 from splitbrain.checkers.serial import Serial
 from splitbrain.checkers.transactions.txns import read_list_txns
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.report.cycle_picture import build_cycle_graph, format_dot, list_drawings
 from testkit.programs import needs_programs
 from tests.checkers.list_append_examples import ONE_OF_EACH, concurrent_history, judge

@@ -96,7 +96,7 @@ def test_the_limit_of_a_line_reaches_the_history_and_the_replay(limit):
 
 
 async def test_a_run_waits_until_each_shard_serves_again():
-    from splitbrain.harness.run.client_recovery import ClientRecovery
+    from splitbrain.harness.run.recovery.client_recovery import ClientRecovery
 
     recovery = ClientRecovery(lambda: 5, 2.0, 1.0)
     for time, process, type_, key in [(1, 0, "ok", "a"), (2, "nemesis:0", "ok", ""), (6, 0, "fail", "a"), (7, 0, "ok", "b")]:
@@ -111,7 +111,7 @@ async def test_a_run_waits_until_each_shard_serves_again():
 async def test_a_stall_of_the_harness_is_recorded(tmp_path):
     import time
 
-    from splitbrain.harness.run.stalls import watch_stalls
+    from splitbrain.harness.run.watchers.stalls import watch_stalls
     from splitbrain.harness.store.events import EventLog
 
     events = EventLog(tmp_path / "events.jsonl")
@@ -141,7 +141,7 @@ def test_a_read_that_still_shows_the_writes_clears_the_earlier_fault(tmp_path):
 
 
 def test_the_workload_says_which_operations_are_reads(tmp_path):
-    from splitbrain.harness.check.case import CheckRequest, read_case
+    from splitbrain.harness.check.jobs.case import CheckRequest, read_case
 
     plan = store(tmp_path) / "plan.toml"
     plan.write_text(plan.read_text().replace('"set"', '"set-object"'))

@@ -3,7 +3,7 @@
 import re
 
 import splitbrain as sb
-from splitbrain.harness.check.copies import describe_data_without_volume
+from splitbrain.harness.check.explanations.copies import describe_data_without_volume
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.report.kinds import make_report
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun

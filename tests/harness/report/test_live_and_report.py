@@ -6,14 +6,14 @@ import json
 import pytest
 from rich.console import Console
 
-from splitbrain.harness.check.case import Case, build_run_context
-from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.jobs.case import Case, build_run_context
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.report.text import format_markdown_report, format_run_verdict, format_verdict
-from splitbrain.harness.run.live import LiveView
+from splitbrain.harness.run.progress.live import LiveView
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results

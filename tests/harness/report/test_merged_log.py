@@ -8,8 +8,8 @@ import zlib
 
 import pytest
 
-from splitbrain.harness.check.case import CheckRequest, read_case
 from splitbrain.harness.check.checking import check_case
+from splitbrain.harness.check.jobs.case import CheckRequest, read_case
 from splitbrain.harness.core.masking import clear_secrets, register_secrets
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.report.merged_log import merging

@@ -3,7 +3,7 @@
 import pytest
 
 import splitbrain as sb
-from splitbrain.harness.check.failovers import may_hide_failovers
+from splitbrain.harness.check.timeline.failovers import may_hide_failovers
 from splitbrain.harness.core.verdict import Anomaly, AtEnd
 from splitbrain.harness.report.brief_history import build_brief_parts
 from splitbrain.harness.report.summary import build_summary_parts

@@ -5,8 +5,8 @@ import re
 import pytest
 
 from splitbrain.__main__ import guarded
-from splitbrain.harness.check.case import CheckRequest, read_case
 from splitbrain.harness.check.checking import check_case
+from splitbrain.harness.check.jobs.case import CheckRequest, read_case
 from splitbrain.harness.cli.commands.open_command import ensure_report_page
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly, Verdict

@@ -10,9 +10,9 @@ import pytest
 from splitbrain.checkers.monitors import Queue
 from splitbrain.checkers.objects import Linearizable
 from splitbrain.checkers.registers import LinearizableRegister
-from splitbrain.harness.check import longest_order
-from splitbrain.harness.check.case import CheckRequest, read_case
 from splitbrain.harness.check.checking import check_case
+from splitbrain.harness.check.jobs.case import CheckRequest, read_case
+from splitbrain.harness.check.witnesses import longest_order
 from splitbrain.harness.report.page.finding import build_finding
 from splitbrain.harness.report.pictures import linearization
 from splitbrain.harness.report.pictures.linearization import get_order

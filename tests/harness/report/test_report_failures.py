@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.check import checking
-from splitbrain.harness.check.case import CheckRequest, read_case
+from splitbrain.harness.check.jobs.case import CheckRequest, read_case
 from splitbrain.harness.report import panel, text, violations
 from splitbrain.harness.report.page import plots
 from splitbrain.harness.report.panel import Panel

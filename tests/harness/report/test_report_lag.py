@@ -1,6 +1,6 @@
 """The report shows how late operations were dispatched."""
 
-from splitbrain.harness.check.case import Case, build_run_context
+from splitbrain.harness.check.jobs.case import Case, build_run_context
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.text import format_markdown_report
 from splitbrain.harness.store.results import make_error_results

@@ -4,12 +4,12 @@ from xml.etree import ElementTree
 
 import pytest
 
-from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.report.kinds import make_report
-from splitbrain.harness.run.live import LiveView
+from splitbrain.harness.run.progress.live import LiveView
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import combine_verdicts
 from tests.harness.scripted_runs import RunBuilder, get_verdict_line, run_cli

@@ -4,15 +4,15 @@ import shlex
 
 import pytest
 
-from splitbrain.harness.check.findings import read_findings
-from splitbrain.harness.check.known_findings import RunArguments, match_known_finding
+from splitbrain.harness.check.known.findings import read_findings
+from splitbrain.harness.check.known.known_findings import RunArguments, match_known_finding
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.report.page.cards import arrange_summary
 from splitbrain.harness.report.text import format_run_verdict, list_next_steps
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import write_plan
 from splitbrain.harness.store.resolve import get_promised_model, load_workload_class, make_target
 from splitbrain.harness.store.results import Results

@@ -15,7 +15,7 @@ import uvloop
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.run.client_worker import ClientWorker
+from splitbrain.harness.run.workers.client_worker import ClientWorker
 from testkit.harness.docker_clusters import docker_unavailable_reason, leftovers_of
 from tests.harness.runs import build_command, find_marked_pids, find_only_run, splitbrain, start_command, wait_for_phase, wait_until_false
 

@@ -16,7 +16,7 @@ from splitbrain.harness.core.protocols.workload import Workload, WorkloadContext
 from splitbrain.harness.core.readiness import await_recovery
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.run.load_driver import LoadDriver
-from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
 from tests.harness.fake_fault_backend import FakeFaultBackend
@@ -135,7 +135,7 @@ def test_recovery_is_checked_even_if_heal_failed(tmp_path):
 
 @pytest.mark.slow
 def test_heal_waits_for_long_ready_timeout(tmp_path, monkeypatch):
-    for module in ("splitbrain.harness.run.interpreter", "splitbrain.harness.run.heal_worker"):
+    for module in ("splitbrain.harness.run.workers.interpreter", "splitbrain.harness.run.recovery.heal_worker"):
         monkeypatch.setattr(f"{module}.NEMESIS_TIMEOUT_S", 0.3, raising=False)
     _, ops, events, _ = drive(tmp_path, [0.0], up=False, ready_timeout=0.6)
     assert [event["node"] for event in events if event["event"] == "not-recovered"] == ["n1"]

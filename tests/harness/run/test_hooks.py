@@ -9,7 +9,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.user_code import call_hook
-from splitbrain.harness.run.final_wait import wait_until_in_sync
+from splitbrain.harness.run.recovery.final_wait import wait_until_in_sync
 from splitbrain.harness.store.events import read_events
 from tests.harness.lagging_database import NODES, LaggingDatabase, PlainTarget, run_set_workload
 

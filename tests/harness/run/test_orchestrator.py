@@ -9,7 +9,7 @@ from splitbrain.harness.core.protocols.cluster import ClusterDefaults, Status
 from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.run import orchestrator
-from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.store.plan import Plan
 
 ATTACHED = {"containers": ["web-1"]}

@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.run.stale_read_detector import StaleReadDetector
+from splitbrain.harness.run.progress.stale_read_detector import StaleReadDetector
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.runs import choose_run_label, create_run_folder, find_stored_run
 

@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 KILLED_RUN_SCRIPT = """
 import asyncio, sys, time
 from pathlib import Path
-from splitbrain.harness.run.interpreter import Interpreter
+from splitbrain.harness.run.workers.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
 from splitbrain.harness.core.op import OK, Op
 

@@ -3,8 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.check import scope
-from splitbrain.harness.check.scenarios import gaps, recorded
+from splitbrain.harness.check.scenarios import gaps, recorded, scope
 from splitbrain.harness.check.scenarios.findings import group_findings
 from splitbrain.harness.core.sweep import Coverage, Missed
 from splitbrain.harness.core.verdict import Reason

@@ -16,8 +16,8 @@ from splitbrain.harness.experiments import attached_series, shrink_run
 from splitbrain.harness.experiments.attached_series import AttachedSeries, ClusterState, NotRecoveredError
 from splitbrain.harness.experiments.batch import ChildResult
 from splitbrain.harness.experiments.reductions import ShrinkCase
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation.survey import BROKEN_PREFIX, NodeRow, ProjectReport, SystemReport
-from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.etcd import Etcd
 from tests.harness.prepared import open_series

@@ -23,9 +23,9 @@ from splitbrain.harness.core.protocols.entry_point import VIA, EntryPoint, may_s
 from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.harness.core.target_loading import read_target_options
-from splitbrain.harness.run.client_routes import EntryRoutes
-from splitbrain.harness.run.entry_check import EntryCheck
-from splitbrain.harness.run.markers import KINDS
+from splitbrain.harness.run.clients.client_routes import EntryRoutes
+from splitbrain.harness.run.preflight.entry_check import EntryCheck
+from splitbrain.harness.run.preflight.markers import KINDS
 from splitbrain.harness.run.preparation.startup import _list_late_members
 from splitbrain.harness.run.preparation.survey import ProjectReport
 from splitbrain.harness.store.plan import Plan

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import docker
 import pytest
 
-from splitbrain.harness.check.dead_answers import ANSWERED_WHILE_DOWN, ROLE_ANSWER
+from splitbrain.harness.check.safeguards.dead_answers import ANSWERED_WHILE_DOWN, ROLE_ANSWER
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import recipe_tag
 from splitbrain.targets.redis import Redis

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.check.run_facts import add_run_facts
+from splitbrain.harness.check.explanations.run_facts import add_run_facts
 from splitbrain.harness.clusters.kubernetes.add_ons import explain_untested_failover, find_mesh
 from splitbrain.harness.clusters.kubernetes.faults import agent_pod
 from splitbrain.harness.clusters.kubernetes.faults.members import Member, find_successor

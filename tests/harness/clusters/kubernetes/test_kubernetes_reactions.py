@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from splitbrain.harness.check.discarded_data import withdraw_after_discard
+from splitbrain.harness.check.safeguards.discarded_data import withdraw_after_discard
 from splitbrain.harness.clusters.kubernetes.declared import list_secret_values
 from splitbrain.harness.clusters.kubernetes.faults.agent_pod import NODE_PROGRAMS
 from splitbrain.harness.clusters.kubernetes.faults.members import Member, find_successor

@@ -18,7 +18,7 @@ from splitbrain.harness.core.masking import clear_secrets, mask
 from splitbrain.harness.core.target_loading import find_target_for_url
 from splitbrain.harness.core.urls import Server, is_url, parse_url, strip_credentials
 from splitbrain.harness.experiments import batch
-from splitbrain.harness.run import url_runs
+from splitbrain.harness.run.preflight import url_runs
 from splitbrain.harness.store.plan import Plan, format_plan
 from splitbrain.harness.store.resolve import make_target
 from splitbrain.harness.store.runs import create_run_folder

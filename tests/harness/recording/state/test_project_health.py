@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 from docker.errors import NotFound
 
-from splitbrain.harness.check.run_facts import add_run_facts
+from splitbrain.harness.check.explanations.run_facts import add_run_facts
 from splitbrain.harness.clusters.docker import project_health
 from splitbrain.harness.report.brief import format_brief
 from splitbrain.harness.report.brief_history import build_brief_parts

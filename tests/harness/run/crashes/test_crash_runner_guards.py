@@ -14,8 +14,8 @@ from splitbrain.harness.core.protocols.fault import Outcome
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.run.crashes import runner as crashing
-from splitbrain.harness.run.crashes.needs import get_effect
 from splitbrain.harness.run.crashes.outcome import CrashOutcome
+from splitbrain.harness.run.planning.crash_needs import get_effect
 from splitbrain.harness.store.crashes import Aim, Crash, LastCall
 from tests.harness.fake_crash_node import CHECKED, RESTART, SECOND_KILL, SYNC, WRITE, FakeSession, World, judge
 from tests.harness.recorded_calls import make_call

@@ -8,8 +8,8 @@ from unittest.mock import AsyncMock, MagicMock, call
 
 import pytest
 
-from splitbrain.harness.check.case import CheckRequest
-from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.check.interface.protocol import CheckContext, Phase
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.compiled.policy import NotCompiled
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
@@ -18,9 +18,9 @@ from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.run.crashes import checks, loads
 from splitbrain.harness.run.crashes import session as sessions
 from splitbrain.harness.run.crashes.coverage import classify_op, describe_load
-from splitbrain.harness.run.crashes.needs import explain_unpromised, get_effect, list_crash_effects
-from splitbrain.harness.run.final_phase import FINAL_LIMIT_S, LARGE_READ_TIMEOUT_S
 from splitbrain.harness.run.load_driver import SLACK_S
+from splitbrain.harness.run.planning.crash_needs import explain_unpromised, get_effect, list_crash_effects
+from splitbrain.harness.run.recovery.final_phase import FINAL_LIMIT_S, LARGE_READ_TIMEOUT_S
 from splitbrain.harness.store.crashes import Crash
 
 PATH = Path("histories/1.jsonl")

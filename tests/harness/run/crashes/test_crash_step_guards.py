@@ -11,7 +11,7 @@ from splitbrain.harness.core.protocols.points import Call
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.run.crashes import runner as crashing
 from splitbrain.harness.run.crashes import single
-from splitbrain.harness.run.crashes.needs import get_effect
+from splitbrain.harness.run.planning.crash_needs import get_effect
 from splitbrain.harness.store.crashes import CRASHED_ARCHIVE, SCENE_FILE, Aim, Crash
 from tests.harness.fake_crash_node import CHECKED, RESTART, SECOND_KILL, SYNC, WRITE, World
 

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.check.inside import FAILED_ASSERTION
+from splitbrain.harness.check.interface.inside import FAILED_ASSERTION
 from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_USAGE, SetupError
 from splitbrain.harness.core.protocols.points import CallPattern
 from splitbrain.harness.core.sweep import Coverage, Missed

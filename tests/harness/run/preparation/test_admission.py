@@ -26,14 +26,14 @@ from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.urls import Server
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.report.summary import describe_system
-from splitbrain.harness.run import attached_load
 from splitbrain.harness.run import orchestrator as run_orchestrator
-from splitbrain.harness.run.attached_load import FailureWatch
+from splitbrain.harness.run.planning.setup import set_up
+from splitbrain.harness.run.preflight.url_runs import admit_series
 from splitbrain.harness.run.preparation import consent, startup
 from splitbrain.harness.run.preparation import survey as look
 from splitbrain.harness.run.preparation.decision import Decision
-from splitbrain.harness.run.setup import set_up
-from splitbrain.harness.run.url_runs import admit_series
+from splitbrain.harness.run.workers import attached_load
+from splitbrain.harness.run.workers.attached_load import FailureWatch
 from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.plan import Plan, format_plan, plan_from_mapping
 from splitbrain.harness.store.resolve import make_target

@@ -10,10 +10,10 @@ import pytest
 from splitbrain.harness.clusters.application_map import ApplicationMap
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation import database
 from splitbrain.harness.run.preparation.startup import await_startup
 from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport
-from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
 from tests.harness.prepared import prepare

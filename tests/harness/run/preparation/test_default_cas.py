@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.cli.commands.search_command import _store_search_plan
-from splitbrain.harness.run import setup
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning import setup
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan, read_plan
 from testkit.consensus.catalog import TARGETS
 

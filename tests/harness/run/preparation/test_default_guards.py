@@ -11,12 +11,12 @@ from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.workload import WorkloadContext
-from splitbrain.harness.run.active_faults import ActiveFault, ActiveFaults
-from splitbrain.harness.run.final_wait import FinalAnswers
-from splitbrain.harness.run.leader_routes import LeaderRoutes
-from splitbrain.harness.run.progress_watcher import REQUESTS_PER_NODE, SERVED_WRITES, ProgressWatcher
-from splitbrain.harness.run.reads_first import WriteGate
-from splitbrain.harness.run.settling import PendingFailovers
+from splitbrain.harness.run.clients.leader_routes import LeaderRoutes
+from splitbrain.harness.run.clients.reads_first import WriteGate
+from splitbrain.harness.run.recovery.final_wait import FinalAnswers
+from splitbrain.harness.run.recovery.progress_watcher import REQUESTS_PER_NODE, SERVED_WRITES, ProgressWatcher
+from splitbrain.harness.run.recovery.settling import PendingFailovers
+from splitbrain.harness.run.watchers.active_faults import ActiveFault, ActiveFaults
 from splitbrain.nemeses.schedule.episodes import Episode, iterate_round
 from splitbrain.workloads.set import SetWorkload
 from testkit import virtual_time

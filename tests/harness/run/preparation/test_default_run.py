@@ -15,10 +15,10 @@ from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EPISODES_EVENT, ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT
 from splitbrain.harness.experiments import single_run
-from splitbrain.harness.run import early_end
-from splitbrain.harness.run.early_check import EarlyViolation
-from splitbrain.harness.run.episode_round import shows_lost_write
-from splitbrain.harness.run.live import LiveView
+from splitbrain.harness.run.progress import early_end
+from splitbrain.harness.run.progress.early_check import EarlyViolation
+from splitbrain.harness.run.progress.episode_round import shows_lost_write
+from splitbrain.harness.run.progress.live import LiveView
 from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule import driver
 from testkit import virtual_time

@@ -10,7 +10,7 @@ from splitbrain.harness.clusters.attached.run_data import remove_run_data
 from splitbrain.harness.clusters.url.site import UrlSite
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.util.user_code import call_hook
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
 

@@ -22,8 +22,8 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation import survey
-from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.testing import calls
 from splitbrain.targets.etcd import Etcd

@@ -17,8 +17,8 @@ from splitbrain.harness.core.hazards import Hazards, assess_survey
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.report.summary import collect_parts
-from splitbrain.harness.run.fault_notices import announce_decisions
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
+from splitbrain.harness.run.preflight.fault_notices import announce_decisions
 from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import SCHEMA_VERSION, Results

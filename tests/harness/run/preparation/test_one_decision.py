@@ -25,13 +25,13 @@ from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.attached_series import AttachedSeries, ClusterState
 from splitbrain.harness.experiments.search.composition import discover_moves
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation import database, facts
 from splitbrain.harness.run.preparation.decision import decide
 from splitbrain.harness.run.preparation.measured_failover import save_failover_time
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.subject import record_subject
 from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport
-from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan, read_plan
 from splitbrain.harness.store.provenance import store_plan
 from splitbrain.targets.etcd import Etcd

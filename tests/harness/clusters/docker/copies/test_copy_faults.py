@@ -13,7 +13,7 @@ from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.copies import Copy, DiskRequest
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.run.disk_needs import build_disk_request
+from splitbrain.harness.run.planning.disk_needs import build_disk_request
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
 from splitbrain.targets.etcd import Etcd

@@ -19,7 +19,7 @@ from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.cluster import Completed, NodeLocation
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
 from splitbrain.harness.experiments.search.loop import SearchSettings
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.provenance import store_plan
 from tests.harness.gated_project import imitate_project

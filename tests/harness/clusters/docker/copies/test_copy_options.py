@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from splitbrain.harness.check.copies import add_copy_facts
+from splitbrain.harness.check.explanations.copies import add_copy_facts
 from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.cli.replay import Replay

@@ -1,0 +1,1 @@
+"""Adds circumstances, evidence and notes to the results of the checkers."""

@@ -1,0 +1,135 @@
+"""Adds facts from a run's events to its results: an early end, several primaries at once, warnings, and leftovers.
+
+`run`, `check` and `show` must report the same facts, even for a run whose results.json is older than these fields. So they are derived from
+the events alone. Nothing here changes a verdict.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from splitbrain.harness.check.explanations.copies import describe_data_without_volume
+from splitbrain.harness.check.explanations.run_failures import CRASHED, HOOK_FAILED
+from splitbrain.harness.check.interface.inside import collect_inside_facts
+from splitbrain.harness.check.timeline.failovers import GROUP_FAILOVER_EVENT
+from splitbrain.harness.core.overload import describe_overload
+from splitbrain.harness.core.verdict import Primaries
+from splitbrain.harness.store.results import Results
+
+Events = Sequence[Mapping[str, Any]]
+ERROR_FILE, MAX_ERROR_BYTES = "error.txt", 400  # holds the error that ended a run; how much of it is quoted
+MAX_POLL_GAP_S = 2.0  # a longer gap between two observations of a primary is more than a polling interval
+
+
+def add_run_facts(results: Results, events: Events, folder: Path) -> None:
+    """Fill `cut_short`, `several_primaries`, `warnings` and `left_behind`, and note a defect by which the target explains violations."""
+    results.cut_short = _describe_early_end(events, folder)
+    results.several_primaries = find_several_primaries(events)
+    results.left_behind = _collect_messages(events, "left-behind") or _collect_messages(events, "not-removed")
+    results.broken_containers = {event["container"]: event["problem"] for event in events if event["event"] == "left-broken"}
+    failures = _collect_messages([event for event in events if not event.get("cut_short")], CRASHED, HOOK_FAILED)
+    figures = [event for event in events if event["event"] == "figures" and event["figures"].get("warning")]
+    results.warnings = [*failures, *(f"{event['node']} {event['figures']['warning']}" for event in figures)]
+    results.warnings += _collect_messages(events, "capped", "retired", "data-discarded", "fault-interrupted", "untested")
+    results.warnings += _describe_engine_stalls(events)
+    results.warnings += [note for event in events if event["event"] == "copy" for note in event["notes"]]
+    results.warnings += describe_data_without_volume(events)
+    results.warnings += describe_overload(events)
+    results.warnings += results.tested.get("doubts", [])
+    results.warnings += collect_inside_facts(results, "warnings")
+    if results.valid is False:  # the user chose options for which the manual documents weaker reads
+        is_undisturbed = _is_undisturbed(results, events)  # then a warning about durability would excuse another defect
+        results.warnings += _collect_messages([each for each in events if not (each.get("loses_writes") and is_undisturbed)], "waived")
+        for event in (event for event in figures if event["figures"].get("explains")):
+            results.tested["defect"] = {"says": f"{event['node']} {event['figures']['warning']}", "hint": event["figures"]["explains"]}
+            results.warnings.remove(results.tested["defect"]["says"])
+
+
+def _describe_engine_stalls(events: Events) -> list[str]:
+    """Return one warning for all the commands that the Docker Engine kept waiting, if there were any."""
+    stalls = [event for event in events if event["event"] == "engine-stalled"]
+    if not stalls:
+        return []
+    first_s = min(stall["time"] / 1e9 - stall["lasted_s"] for stall in stalls)
+    last_s = max(stall["time"] / 1e9 for stall in stalls)
+    longest_s = max(stall["lasted_s"] for stall in stalls)
+    observed = f"the Docker Engine kept commands waiting for up to {longest_s:.1f} s, between {first_s:.1f} s and {last_s:.1f} s"
+    return [f"{observed}: these waits do not count as an outage, and faults may have lasted longer than planned"]
+
+
+def _is_undisturbed(results: Results, events: Events) -> bool:
+    """Return whether no fault, exit of a node or failover can explain the violations."""
+    if results.coverage.get("faults") != {} or results.tested.get("urls"):
+        return False
+    if results.example is not None and results.example.before < results.example.of:  # a script's faults are not in the coverage
+        return False
+    # Only attached systems have `overrides`. Like servers reached by URL, they may have restarted unseen.
+    kinds = ("unexpected-exit", "exit-by-others", "overrides", GROUP_FAILOVER_EVENT)
+    return not any(event["event"] in kinds or (event["event"] == "primary-changed" and event.get("before")) for event in events)
+
+
+def _collect_messages(events: Events, *kinds: str) -> list[str]:
+    return list(dict.fromkeys(" ".join(str(event.get("says", "")).split()) for event in events if event["event"] in kinds))
+
+
+def _describe_early_end(events: Events, folder: Path) -> str:
+    """Return why and when the run ended early, or "" if it ran to its end."""
+    phases = [event["phase"] for event in events if event["event"] == "phase"]
+    reasons = []
+    for event in events:
+        when = f"at {event['time'] / 1e9:.1f} s"
+        if event["event"] == "interrupted":
+            reasons.append(f"interrupted {when}")
+        elif event["event"] == "lost" or (event["event"] == CRASHED and event.get("cut_short")):
+            reasons.append(f"{when}: {event.get('says')}")
+    if phases and "final" not in phases:
+        last_phase = next((phase for phase in reversed(phases) if phase not in ("down", "end")), phases[-1])
+        why = "" if reasons else _read_error(folder)
+        reasons.append(f"the recording stops in phase `{last_phase}`, before the final reads" + (f": {why}" if why else ""))
+    elif phases and "end" not in phases and not reasons:
+        reasons.append(f"the recording stops in phase `{phases[-1]}`")
+    elif not reasons and (why := _read_error(folder)):
+        reasons.append(why)
+    return "; ".join(reasons)
+
+
+def _read_error(folder: Path) -> str:
+    """Return the first line of the error that ended the run, if it could be stored."""
+    path = folder / ERROR_FILE
+    if path.is_symlink() or not path.is_file():
+        return ""
+    try:
+        with path.open("rb") as file:
+            return file.readline(MAX_ERROR_BYTES).decode(errors="replace").strip().rstrip(".")
+    except OSError:
+        return ""
+
+
+def find_several_primaries(events: Events) -> list[Primaries]:
+    """Return the periods in which more nodes than usual claimed to be primary.
+
+    A sharded system has several primaries by design, so the usual number is the one that the run began with.
+    """
+    changes = [event for event in events if event["event"] == "primary-changed"]
+    if not changes:
+        return []
+    fault_phase_ns = next((event["time"] for event in events if event["event"] == "phase" and event["phase"] == "fault"), 0)
+    healthy = [event for event in changes if event["time"] <= fault_phase_ns] or changes[:1]
+    usual_count = len(healthy[0]["primaries"])
+    if usual_count > 1:  # the first poll may have missed a shard
+        usual_count = max(len(event["primaries"]) for event in healthy)
+    periods = []
+    for event, next_change in zip(changes, [*changes[1:], None], strict=True):
+        if len(event["primaries"]) > max(usual_count, 1):
+            periods.append(Primaries(list(event["primaries"]), round(event["time"] / 1e9, 1), _get_end_s(next_change), usual_count))
+    return periods
+
+
+def _get_end_s(next_change: Mapping[str, Any] | None) -> float | None:
+    """Return when the next state was first seen or, after a time without any primary, when the previous one was last seen."""
+    if next_change is None:
+        return None
+    unseen_s = next_change.get("unseen_s", 0)
+    return float(round(next_change["time"] / 1e9 - (unseen_s if unseen_s > MAX_POLL_GAP_S else 0), 1))

@@ -1,0 +1,1 @@
+"""Recognizes a run as a known finding about a real system."""

@@ -1,0 +1,1 @@
+"""Selects the settings and repairs that would cure a finding."""

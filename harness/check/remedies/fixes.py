@@ -1,0 +1,194 @@
+"""Selects, among the risky settings that a run recorded, those that fit its evidence.
+
+A *symptom* is a lost write or a stale read. A risk explains a symptom if the rule of one of its mechanisms (mechanisms.py) blames a node
+that has the risk. A few symptoms can fit by chance, so nothing is named unless most are explained.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
+
+import msgspec
+
+from splitbrain.harness.check.jobs.case import Case
+from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES, Evidence, is_last_before_total_crash
+from splitbrain.harness.check.losses.write_fates import Write, find_fates, take_sample
+from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES, TORN_FILE, select_repairs
+from splitbrain.harness.check.timeline.causes import read_run_faults
+from splitbrain.harness.core.fixes import RISKS_EVENT, Fix, FoundRisk, Mechanism, RecordedRisks
+from splitbrain.harness.core.op import OK, Op
+from splitbrain.harness.store.assessment import POWER_CUT, PRIMARY_ISOLATION, PRIMARY_KILL, REPLICA_RESTART
+from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.results import Results
+
+MIN_EXPLAINED_SHARE = 0.5  # of the symptoms, by all named risks together; it must be exceeded
+# These anomalies are not about data.
+AVAILABILITY_TYPES = frozenset({"outage-too-long", "latency-too-high", "majority-outage", "not-recovered", "unexpected-exit"})
+GENERAL_CASES = {"power-cut": "crash", "lone-primary": "failover", "replica-read": "stale-read"}  # of these special mechanisms
+# Besides these, "failover" applies wherever a replica takes over.
+MECHANISMS_BY_FAILURE = {
+    REPLICA_RESTART: ("replica-crash",),
+    PRIMARY_KILL: ("replica-crash",),
+    PRIMARY_ISOLATION: ("partition",),
+    POWER_CUT: ("crash", "power-cut"),
+}
+COMPANIONS = {"crash": ("crash", "power-cut"), "power-cut": ("crash", "power-cut"), TORN_FILE: ("power-cut",)}
+Events = Sequence[Mapping[str, Any]]
+Symptom = TypeVar("Symptom")
+
+
+class Match(NamedTuple):
+    """A risk, one of its mechanisms, and the positions in a list of symptoms of those that this explains."""
+
+    found: FoundRisk
+    mechanism: Mechanism
+    explained: frozenset[int]
+
+
+def select_fixes(case: Case, results: Results) -> list[Fix]:
+    """Return the fixes that fit the violations, best first. Add a warning to the results if one may be missing for lack of settings."""
+    events = case.context.events
+    if results.valid is not False:
+        return []
+    recorded = _read_recorded(events)
+    is_about_data = not AVAILABILITY_TYPES.issuperset(results.broken)
+    has_suspects = is_about_data and (recorded.found or recorded.unread)
+    if not has_suspects and BROKEN_NODE_TYPES.isdisjoint(results.broken):
+        return []
+    fates = find_fates(case.history, events, results.at_end)
+    evidence = Evidence(read_run_faults(case.history, events, case.context.servers), fates, events, case.context.servers)
+    fixes = _explain_symptoms(case, results, recorded, evidence) if has_suspects else []
+    repairs = select_repairs(case, results, evidence, recorded.found)
+    # If no setting repairs a torn file, syncing it at least makes the damage rare.
+    preventions = list_companions([fix for fix in repairs if fix.change and fix.change.obstacle], events)
+    return [*fixes, *repairs, *(fix for fix in preventions if fix not in fixes)]
+
+
+def list_open_risks(run: Path, failure: str) -> list[Fix]:
+    """Return the risks that this run recorded, and that could lose writes in its failure, whether or not they did."""
+    events = read_events(run / "events.jsonl")
+    try:
+        recorded = _read_recorded(events)
+    except msgspec.ValidationError:  # the run's own check reports a damaged event
+        return []
+    terms = [set(event.get("primaries", ())) for event in events if event["event"] == "primary-changed"]
+    terms = [primaries for primaries in terms if primaries]
+    has_failed_over = any(primaries - terms[0] for primaries in terms)
+    mechanisms = set(MECHANISMS_BY_FAILURE.get(failure, ()))
+    if has_failed_over or (failure == POWER_CUT and recorded.fails_over):  # any node may be the first to return
+        mechanisms.add("failover")
+    elif failure == PRIMARY_KILL and (terms or len(_list_serving(events)) == 1):  # otherwise the node catches up from the others
+        mechanisms.add("crash")
+    return _list_risks(events, mechanisms)
+
+
+def list_companions(fixes: Sequence[Fix], events: Events) -> list[Fix]:
+    """Return the servers' other risks that would lose the same writes once these fixes are made."""
+    mechanisms = {mechanism for fix in fixes for mechanism in COMPANIONS.get(fix.mechanism, ())}
+    return [fix for fix in _list_risks(events, mechanisms) if not fix.client and fix not in fixes]
+
+
+def _list_risks(events: Events, mechanisms: Collection[str]) -> list[Fix]:
+    recorded = _read_recorded(events)
+    read_nodes = _list_serving(events) - recorded.unread.keys()
+    fixes = []
+    for found in recorded.found:
+        if fitting := [mechanism for mechanism in found.risk.mechanisms if mechanism in mechanisms]:
+            fixes.append(_make_fix(found, fitting[0], read_nodes, events))
+    return fixes
+
+
+def _read_recorded(events: Events) -> RecordedRisks:
+    return msgspec.convert(next((event for event in events if event["event"] == RISKS_EVENT), {}), RecordedRisks)
+
+
+def _list_serving(events: Events) -> set[str]:
+    return {node for event in events if event["event"] == "nodes" for node in event.get("serving", ())}
+
+
+def _explain_symptoms(case: Case, results: Results, recorded: RecordedRisks, evidence: Evidence) -> list[Fix]:
+    lost, stale = take_sample(evidence.fates.lost), _list_stale_reads(case, results)
+    loss_matches = _prefer_failover(_match(lost, LOSS_RULES, recorded.found, evidence), lost, evidence)
+    matches = _keep_if_most_explained(loss_matches, len(lost))
+    matches += _keep_if_most_explained(_match(stale, READ_RULES, recorded.found, evidence), len(stale))
+    if recorded.unread and (lost or stale) and not matches:
+        reason = next(iter(recorded.unread.values()))
+        results.warnings.append(f"the settings of {', '.join(recorded.unread)} could not be read, so a fix may be missing: {reason}")
+    read_nodes = evidence.serving - recorded.unread.keys()
+    return [_make_fix(match.found, match.mechanism, read_nodes, case.context.events) for match in matches]
+
+
+def _list_stale_reads(case: Case, results: Results) -> list[Op]:
+    """Return one stale read for each reported violation that is one. A read that misses what a crash has destroyed does not count."""
+    ops = case.history.ops
+    reads = []
+    for anomaly in results.anomalies:
+        if anomaly.allowed or anomaly.type not in results.broken or anomaly.all_down:
+            continue
+        if "stale-read" in (anomaly.type, anomaly.kind) or anomaly.type == "too-stale":
+            # An earlier read of the witness only shows that the newer value existed.
+            reads += [ops[index] for index in sorted(anomaly.ops) if (ops[index].type, ops[index].f) == (OK, "read")][-1:]
+    return reads
+
+
+def _match(
+    symptoms: Sequence[Symptom],
+    rules: Mapping[Mechanism, Callable[[Symptom, Evidence], set[str]]],
+    risks: Sequence[FoundRisk],
+    evidence: Evidence,
+) -> list[Match]:
+    """Return what each mechanism of each risk explains."""
+    matches = []
+    for found in risks:
+        for mechanism in found.risk.mechanisms:
+            if rule := rules.get(mechanism):
+                explained = (at for at, symptom in enumerate(symptoms) if not rule(symptom, evidence).isdisjoint(found.nodes))
+                matches.append(Match(found, mechanism, frozenset(explained)))
+    return matches
+
+
+def _prefer_failover(matches: Sequence[Match], lost: Sequence[Write], evidence: Evidence) -> list[Match]:
+    """Withdraw from power cuts the writes that an asynchronous failover lost: syncing them on the old primary would not have helped."""
+    by_failover = {at for match in matches if match.mechanism == "failover" for at in match.explained}
+    withdrawn = {at for at in by_failover if not is_last_before_total_crash(lost[at], evidence)}
+    return [match._replace(explained=match.explained - withdrawn) if match.mechanism == "power-cut" else match for match in matches]
+
+
+def _keep_if_most_explained(matches: Sequence[Match], count: int) -> list[Match]:
+    """Return each risk's best match, the best first; or none, unless together they explain most of the `count` symptoms."""
+    explained = {at for match in matches for at in match.explained}
+    if len(explained) <= MIN_EXPLAINED_SHARE * count:
+        return []
+    best: list[Match] = []
+    for match in sorted(matches, key=lambda match: -len(match.explained)):
+        if _adds_to(match, best) and not any(other.found is match.found for other in best):
+            best.append(match)
+    return best
+
+
+def _adds_to(match: Match, better: Sequence[Match]) -> bool:
+    """Return whether a match explains anything that no better one puts down to another cause.
+
+    Settings that act through the same cause are all named, since each of them alone does the harm.
+    """
+    if match.mechanism == "lone-copy":  # it never acts alone, but always with a failover or a power cut
+        return bool(match.explained)
+    rivals = [other for other in better if _get_cause(other) not in (_get_cause(match), "lone-copy")]
+    return bool(match.explained.difference(*(other.explained for other in rivals)))
+
+
+def _get_cause(match: Match) -> str:
+    return GENERAL_CASES.get(match.mechanism, match.mechanism)
+
+
+def _make_fix(found: FoundRisk, mechanism: Mechanism, read_nodes: Collection[str], events: Events) -> Fix:
+    is_attached = any(event["event"] == "overrides" for event in events)
+    says = found.risk.says
+    if not set(found.nodes).issuperset(read_nodes):
+        says = f"on {', '.join(found.nodes)}, {says}"
+    # An option configures only the servers that a run starts.
+    options = [] if is_attached and not found.client else list(found.risk.options)
+    nodes = found.nodes if found.risk.change is not None else []
+    return Fix(says, found.risk.action, mechanism, found.client, options, found.risk.cost, nodes, found.risk.change)

@@ -1,0 +1,1 @@
+"""What happened to the nodes during a run, and when: faults, primaries and failovers."""

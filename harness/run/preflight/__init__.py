@@ -1,0 +1,1 @@
+"""What a run checks, announces and records before its load begins."""

@@ -1,0 +1,41 @@
+"""Records what a run is meant to exercise. The checkers later compare that with what happened."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from splitbrain.harness.core.protocols.conditions import EVENT as CONDITIONS
+from splitbrain.harness.core.protocols.conditions import DeclaredConditions
+from splitbrain.harness.core.protocols.points import PLACES
+from splitbrain.harness.core.protocols.shards import list_shards
+from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.core.reach import REACH_EVENT, Reach
+from splitbrain.harness.run.planning.reach import describe_reach
+from splitbrain.harness.run.planning.setup import Setup
+from splitbrain.harness.run.planning.tracing import explain_default_without_places
+from splitbrain.harness.store.events import EventLog
+from splitbrain.harness.store.resolve import list_other_workloads
+
+
+def record_intentions(events: EventLog, setup: Setup, workload: Workload, driver: Any, elections: bool, member_count: int) -> None:
+    """Emit the events that describe the load, and what the schedule of `driver` can reach."""
+    conditions = workload.conditions()
+    workload_conditions = None if conditions is None else list(conditions)
+    hint = driver.failover_hint if setup.plan.admission.fails_over else "nothing was detected that would replace a failed primary"
+    declared = DeclaredConditions(workload_conditions, driver.provokes, elections, hint, setup.target.network is None)
+    events.emit(CONDITIONS, msgspec.to_builtins(declared))
+    if setup.target.fixed_load:
+        events.emit("fixed-load", {})
+    events.emit("other-workloads", {"names": list_other_workloads(setup.load_target, workload.name)})
+    reach = describe_reach(setup.target, setup.plan, member_count, driver.passed_over)
+    if "kill" in driver.asked and driver.episodes and not setup.plan.failure and setup.target.network is None:
+        reach.steps[PLACES] = driver.untraced or explain_default_without_places(setup.plan) or "--nemesis default, with more time"
+    if setup.application is not None:
+        reach = Reach()  # its steps lead to code of the database, which is not under test
+    events.emit(REACH_EVENT, msgspec.to_builtins(reach))
+    if isinstance(workload, Workload) and workload.sparse_prefix:
+        events.emit("sparse-keys", {"prefix": workload.sparse_prefix})
+    if shards := list_shards(setup.load_target):
+        events.emit("shards", {"shards": [shard._asdict() for shard in shards]})

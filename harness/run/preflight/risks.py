@@ -1,0 +1,86 @@
+"""Asks the target for its risky settings before the load, so that a verdict can name a fix without the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.core.errors import summarize_error
+from splitbrain.harness.core.fixes import RISKS_EVENT, FoundRisk, RecordedRisks, Risk
+from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
+from splitbrain.harness.run.planning.setup import Setup
+
+SETTINGS_TIMEOUT_S = 4.0  # for one request
+READ_LIMIT_S = 8.0  # for one hook on one node
+RiskHook = Callable[[Access], Awaitable[Sequence[Risk]]]
+
+
+class _Answer(NamedTuple):
+    """What a hook returned for one node, or why it failed."""
+
+    risks: Sequence[Risk] = ()
+    error: str = ""
+
+
+async def record_risks(setup: Setup, access: Access, emit: Callable[[str, Mapping[str, Any]], Any]) -> None:
+    """Emit the risky settings of all nodes that serve clients, if there is anything to say."""
+    target = setup.target
+    nodes = [node for node in access.site.nodes if target.serves(node)]
+    accesses = [target.access(node, access.site, scale_limit(SETTINGS_TIMEOUT_S)) for node in nodes]
+    # Behind a single URL, a run sees no crash or failover, so it could never blame a server's setting.
+    is_single_url = bool(setup.plan.urls) and len(nodes) == 1
+    recorded = await read_risks(target, accesses, of_servers=not is_single_url)
+    recorded.fails_over = target.elections and setup.plan.admission.fails_over
+    if setup.application is not None:
+        recorded.found = [_qualify_client_risk(each) if each.client else each for each in recorded.found]
+    recorded.unsynced = target.find_unsynced_replicas(access.site)
+    for caveat in target.list_caveats():
+        emit("untested", {"says": caveat})
+    if recorded.found or recorded.unread or recorded.unsynced:
+        emit(RISKS_EVENT, msgspec.to_builtins(recorded))
+
+
+def _qualify_client_risk(found: FoundRisk) -> FoundRisk:
+    """Return a risk of the probe's client as it applies to an application, whose driver no option can read or change."""
+    says = f"unless the application's driver is set up otherwise, {found.risk.says}"
+    return msgspec.structs.replace(found, risk=msgspec.structs.replace(found.risk, says=says, options=()))
+
+
+async def read_risks(target: Target, accesses: Sequence[Access], *, of_servers: bool) -> RecordedRisks:
+    """Return the risks of the clients and, if `of_servers`, of these nodes. A failure is recorded, and never raised."""
+    recorded = RecordedRisks()
+    if of_servers:
+        await _add_risks(recorded, target.read_server_risks, accesses, client=False)
+    await _add_risks(recorded, target.read_client_risks, accesses, client=True)
+    return recorded
+
+
+async def _add_risks(recorded: RecordedRisks, hook: RiskHook, accesses: Sequence[Access], *, client: bool) -> None:
+    """Call a hook for all nodes at once, and record each risk once, with the nodes that have it."""
+    answers = await asyncio.gather(*(_ask(hook, access) for access in accesses))
+    nodes_by_risk: dict[Risk, list[str]] = {}
+    for access, answer in zip(accesses, answers, strict=True):
+        if answer.error:
+            recorded.unread.setdefault(access.node.name, answer.error)
+        for risk in answer.risks:
+            nodes_by_risk.setdefault(risk, []).append(access.node.name)
+    recorded.found += [FoundRisk(risk, client, nodes) for risk, nodes in nodes_by_risk.items()]
+
+
+async def _ask(hook: RiskHook, access: Access) -> _Answer:
+    try:
+        async with asyncio.timeout(scale_limit(READ_LIMIT_S)):
+            risks = await call_hook(hook, access)
+        # A user's target may return anything, such as a misspelled mechanism, and only a conversion validates it.
+        return _Answer(msgspec.convert(msgspec.to_builtins(list(risks or ())), list[Risk]))
+    except TimeoutError:
+        return _Answer(error="no answer in time")
+    except msgspec.ValidationError as error:
+        return _Answer(error=f"the target's {hook.__name__} must return a list of Risk: {error}")
+    except Exception as error:  # the settings only explain a verdict, so nothing here may end the run
+        return _Answer(error=describe_hook_bug(hook.__name__, error) or str(error) or summarize_error(error))

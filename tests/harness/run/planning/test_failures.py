@@ -1,0 +1,69 @@
+"""The ordinary failures suit each layout."""
+
+import asyncio
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from splitbrain.harness.core.node_roles import Topology
+from splitbrain.harness.run.planning.setup import set_up
+from splitbrain.harness.store.admission import Admission
+from splitbrain.harness.store.assessment import FAILURES
+from splitbrain.harness.store.plan import Plan
+from splitbrain.nemeses.stop import Stop
+
+
+def set_up_failure(failure, target, roles, fails_over=True, **fields):
+    admission = Admission(roles=tuple(roles), fails_over=fails_over, topology=Topology(len(roles), len(roles), False))
+    plan = Plan(target, "docker", compose_files=["c.yaml"], nemesis=["default"], round_limit=300, failure=failure, **fields)
+    plan.admission = admission
+    return set_up(plan)
+
+
+@pytest.mark.parametrize(
+    ("target", "roles", "fails_over", "has_replica", "awaits_primary", "has_takeover"),
+    [
+        ("redis", ["primary"], True, False, False, False),
+        ("redis", ["primary", "replica"], True, True, True, True),
+        ("redis", ["primary", "replica"], False, True, False, False),
+        ("redis", ["primary", "replica"] * 3, True, True, True, True),
+        ("redis", ["primary"] * 3, True, False, False, False),
+        ("mariadb", ["member"] * 3, True, False, False, True),
+        ("nats", ["server"] * 3, True, True, True, True),
+        ("quorum_store", [""] * 3, True, False, False, True),
+    ],
+)
+def test_each_layout(target, roles, fails_over, has_replica, awaits_primary, has_takeover):
+    for failure in FAILURES:
+        setup = set_up_failure(failure, target, roles, fails_over)
+        (line,) = setup.schedule([f"n{number + 1}" for number in range(len(roles))]).lines
+        assert bool(setup.design_failure().inapplicable) == (failure == "replica-restart" and not has_replica)
+        assert bool(line.until) == (failure.startswith("primary") and awaits_primary)
+        assert bool(setup.describe_layout().explain_no_takeover()) != has_takeover
+
+
+@pytest.mark.parametrize(("via", "fault"), [("", "clients"), ("proxy", "partition")])
+def test_one_server_is_isolated_from_whoever_uses_it(via, fault):
+    assert set_up_failure("primary-isolation", "redis", ["primary"], via=via).design_failure().fault == fault
+
+
+@pytest.mark.parametrize(("force", "is_running", "result"), [(True, False, "injected"), (True, True, "failed"), (False, False, "failed")])
+def test_a_forced_stop_is_that_of_docker(force, is_running, result):
+    plane = AsyncMock()
+    plane.stop.return_value = {"in_place": False, "why": "killed", "nodes": {"n1": {"was_up": True, "in_place": False, "graceful": False}}}
+    cluster = SimpleNamespace(get_stop_grace_s=lambda node: 45.0, status=AsyncMock(return_value=SimpleNamespace(running=is_running)))
+    outcome = asyncio.run(Stop().inject(plane, "t", ["n1"], {"limit": 10.0, "force": force}, SimpleNamespace(cluster=cluster)))
+    assert (outcome.result, outcome.evidence["nodes"]["n1"]["graceful"]) == (result, False)
+    plane.stop.assert_awaited_once_with("t", ["n1"], 45.0 if force else 10.0)
+
+
+def test_storage_nodes_behind_one_gateway_count():
+    setup = set_up_failure("primary-isolation", "s3", ["gateway"])
+    setup.plan.admission = Admission(roles=("gateway",), topology=Topology(4, 1, False))
+    assert (setup.describe_layout().data_nodes, setup.design_failure().fault) == (4, "partition")
+
+
+def test_a_slow_system_gets_the_time_to_fail_over():
+    setup = set_up_failure("primary-kill", "redis", ["primary", "replica"], target_options={"T": 60})
+    assert setup.design_failure().line["for"] > 2 * 60
