@@ -16,7 +16,6 @@ Cannot reach  a cluster without a quorum: the fault is then skipped. One change 
 from __future__ import annotations
 
 import asyncio
-import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from random import Random
@@ -34,6 +33,7 @@ from splitbrain.harness.core.protocols.node_changes import Basis
 from splitbrain.harness.core.protocols.optional import MembershipDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import ContainerMembership, Node, Target
 from splitbrain.harness.core.protocols.target import Membership as Members
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.nemeses.shared.container_change import ContainerChange
@@ -124,10 +124,10 @@ class Membership(Fault):
 
     async def _wait_for_new_members(self, running: Running) -> str:
         """Wait for new members to catch up. Return a message about one that has not, or ""."""
-        deadline = time.monotonic() + RESOLVE_S
+        deadline = clock.monotonic() + RESOLVE_S
         for name in sorted(self._new_members):
             while missing := await _missing_data(running, name):
-                if time.monotonic() > deadline:
+                if clock.monotonic() > deadline:
                     return f"{name} rejoined, but has not caught up: {missing}"
                 await asyncio.sleep(POLL_INTERVAL_S)
             self._new_members.discard(name)
@@ -153,7 +153,7 @@ class MembershipChange:
     def __init__(self, plane: FaultPlane, token: str, running: Running, members: Members, name: str, rng: Random) -> None:
         self.plane, self.token, self.running, self.members, self.rng = plane, token, running, members, rng
         self.node: Node = next(node for node in running.cluster.nodes if node.name == name)
-        self.out_since = time.monotonic()
+        self.out_since = clock.monotonic()
         self.has_left = False
         self._was_out = False  # a view has lacked the node, perhaps only after `leave` gave up
         self._is_undecided = False  # the removal was requested, and may still take effect
@@ -184,12 +184,12 @@ class MembershipChange:
 
     async def wait_for_view(self, is_in: bool, seconds: float) -> frozenset[str] | None:
         """Wait until all answering nodes agree that the node is in (or out). Return their view, or None on timeout."""
-        deadline = time.monotonic() + seconds
+        deadline = clock.monotonic() + seconds
         while True:
             distinct_views = set((await self.views()).values())
             if len(distinct_views) == 1 and (self.node.name in next(iter(distinct_views))) == is_in:
                 return next(iter(distinct_views))
-            if time.monotonic() > deadline:
+            if clock.monotonic() > deadline:
                 return None
             await asyncio.sleep(POLL_INTERVAL_S)
 
@@ -205,7 +205,7 @@ class MembershipChange:
             return Outcome("skipped", why)
         if len(before) - 1 < min_members:
             return Outcome("skipped", f"{len(before) - 1} members would be left, fewer than {min_members}")
-        start = time.monotonic()
+        start = clock.monotonic()
         self.plane.owe(self.token, self.join, leaving=[name])  # registered first, because an interrupted removal may still have happened
         via, error_text, refused = await self._remove(start + RESOLVE_S)
         if refused:
@@ -217,7 +217,7 @@ class MembershipChange:
             "nodes": {name: {"pids": [], "in_place": after is not None}},
             "mechanism": "the target's membership calls",
             "in_place": after is not None,
-            "took_ms": round((time.monotonic() - start) * 1e3, 1),
+            "took_ms": round((clock.monotonic() - start) * 1e3, 1),
         }
         if after is None:
             self._is_undecided = True
@@ -225,7 +225,7 @@ class MembershipChange:
                 f"; {via} reported: {error_text}" if error_text else ""
             )
             return Outcome("unknown", why, evidence)
-        self.has_left, self.out_since = True, time.monotonic()
+        self.has_left, self.out_since = True, clock.monotonic()
         self._was_out = True
         await self.plane.kill(self.token, [name])
         return Outcome("injected", evidence={**evidence, "after": sorted(after)})
@@ -238,7 +238,7 @@ class MembershipChange:
                 await call_hook(self.members.leave, self.running.access(via), self.node)
                 return via, "", False
             except Definite as error:  # etcd refuses until all members have been connected for 5 s
-                if time.monotonic() > deadline:
+                if clock.monotonic() > deadline:
                     return via, str(error), True
             except Exception as error:  # outcome unknown: the views decide
                 return via, str(error) or type(error).__name__, False
@@ -249,9 +249,9 @@ class MembershipChange:
         await self.removal_done.wait()
         if self._is_undecided:
             await self._finish_removal()
-        name, deadline = self.node.name, time.monotonic() + scale_limit(JOIN_S)
-        out_s, why, joined = time.monotonic() - self.out_since, "no member responds", False
-        while not joined and time.monotonic() < deadline:
+        name, deadline = self.node.name, clock.monotonic() + scale_limit(JOIN_S)
+        out_s, why, joined = clock.monotonic() - self.out_since, "no member responds", False
+        while not joined and clock.monotonic() < deadline:
             members = await self.agreed_view()
             if members is not None and name not in members:
                 self._was_out = True
@@ -278,7 +278,7 @@ class MembershipChange:
 
     async def _finish_removal(self) -> None:
         """Repeat a removal that another fault has interrupted. It could otherwise take effect after the node was taken to have stayed."""
-        await self._remove(time.monotonic() + RESOLVE_S)
+        await self._remove(clock.monotonic() + RESOLVE_S)
         if await self.wait_for_view(is_in=False, seconds=RESOLVE_S) is not None:
             self._was_out, self._is_undecided = True, False
 
@@ -290,10 +290,10 @@ class MembershipChange:
                 await call_hook(introduce, self.running.access(self.node.name), self.running.access(self._sponsor).node)
                 self._sponsor = ""
             except Exception as error:  # the target's hook may fail in any way until the node listens
-                if time.monotonic() > deadline:
+                if clock.monotonic() > deadline:
                     return f"`introduce` failed: {str(error) or type(error).__name__}"
                 await asyncio.sleep(POLL_INTERVAL_S)
-        return await self.running.serves(self.node.name, max(1.0, deadline - time.monotonic()))
+        return await self.running.serves(self.node.name, max(1.0, deadline - clock.monotonic()))
 
     async def _add_and_start(self, via: str) -> bool:
         """Announce the node to the member `via`, wipe its data and start it. Return True if it started."""

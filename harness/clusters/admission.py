@@ -10,7 +10,6 @@ import math
 import re
 import signal
 import sys
-import time
 from collections.abc import Iterable, Mapping
 
 from splitbrain.harness.core.errors import UsageError
@@ -18,6 +17,7 @@ from splitbrain.harness.core.fault_gate import format_warnings
 from splitbrain.harness.core.masking import mask_distinctive
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 
 NOTHING_WRITTEN = "nothing was written"
@@ -146,12 +146,12 @@ class StartupWait:
     """The wait for a system that may still be starting. `chosen_s` is the user's `ready_timeout`, which replaces every limit."""
 
     def __init__(self, chosen_s: float | None) -> None:
-        self._chosen_s, self._start, self._is_announced = chosen_s, time.monotonic(), False
+        self._chosen_s, self._start, self._is_announced = chosen_s, clock.monotonic(), False
 
     def should_retry(self, reason: str, limit_s: float) -> bool:
         """Return whether less than `limit_s` has passed since the first attempt. The first time, print why the command waits."""
         limit_s = limit_s if self._chosen_s is None or limit_s <= 0 else self._chosen_s
-        if time.monotonic() - self._start >= limit_s:
+        if clock.monotonic() - self._start >= limit_s:
             return False
         if not self._is_announced:
             print_notices([f"waiting up to {limit_s:.0f} s (-o ready_timeout), in case it is still starting: {reason}"])

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
@@ -19,6 +18,7 @@ from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.node_roles import get_non_target_nodes, list_serving_nodes, make_target_site
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.target import BASE_OPTIONS, Access, Target
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.core.util.log_tail import quote_log
 from splitbrain.harness.core.util.user_code import PROGRAMMING_ERRORS, call_hook, describe_hook_bug, to_user_error
@@ -172,10 +172,10 @@ async def run_while_majority_lives(step: Awaitable[T], cluster: Cluster, grace_s
 
 async def _announce_awaited(awaited: Mapping[str, str], deadline: Deadline, events: EventSink) -> None:
     """Emit an event `awaiting` now and then for each node that is not ready, with its last reply."""
-    begun = time.monotonic()
+    begun = clock.monotonic()
     await asyncio.sleep(ANNOUNCE_AFTER_S)
     while True:
-        progress = f"{time.monotonic() - begun:.0f} of {deadline.limit_s:.0f} s"
+        progress = f"{clock.monotonic() - begun:.0f} of {deadline.limit_s:.0f} s"
         for node, reply in awaited.items():
             events.emit("awaiting", {"node": node, "says": f"waiting for {node} ({progress}): {' '.join(reply.split())}"})
         await asyncio.sleep(ANNOUNCE_EVERY_S)

@@ -6,10 +6,11 @@ The hook returns only after its slowest node, and leaves out a silent node just 
 from __future__ import annotations
 
 import contextlib
-import time
 from collections.abc import Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+
+from splitbrain.harness.core.util import clock
 
 NO_TIMELY_ANSWER = "no node answered in time when asked for its role"
 
@@ -19,7 +20,7 @@ class RolePoll:
     """One call of the hook.
 
     patience  the factor for its timeouts; above 1 if an earlier call went unanswered
-    answered  node -> time.monotonic_ns() of its answer
+    answered  node -> clock.monotonic_ns() of its answer
     direct    those of them whose answer came from their own endpoint, and not from a user's program or command
     silent    the nodes that gave none
     late      those of them whose time ran out
@@ -66,7 +67,7 @@ def note_role_answer(node: str, has_answered: bool, is_late: bool = False, is_di
     if poll is None:
         return
     if has_answered:
-        poll.answered[node] = time.monotonic_ns()
+        poll.answered[node] = clock.monotonic_ns()
         poll.silent.discard(node)  # this may be a second try
         poll.late.discard(node)
         if is_direct:

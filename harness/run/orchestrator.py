@@ -31,6 +31,7 @@ from splitbrain.harness.core.protocols.target import Access, Node, Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.readiness import await_ready, await_recovery, find_still_down, retry_hook, run_while_majority_lives
 from splitbrain.harness.core.service import STUCK_EVENT, get_recovery_allowance_s
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN, Deadline, measure_slowdown, scale_limit
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import label_nodes_in_error
@@ -65,8 +66,7 @@ def orchestrate_run(setup: Setup, folder: Path, run_id: str, quiet: bool, decisi
     import uvloop
 
     start_log(folder)
-    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        return runner.run(_Orchestrator(setup, folder, run_id, quiet, decision).run())
+    return clock.run(_Orchestrator(setup, folder, run_id, quiet, decision).run(), uvloop.new_event_loop)
 
 
 class _TracedStartFailed(Exception):

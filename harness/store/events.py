@@ -7,7 +7,6 @@ ns since the start of the run, on the same clock as the history. The first line 
 from __future__ import annotations
 
 import os
-import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
@@ -16,6 +15,7 @@ import msgspec
 
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.masking import mask_data, may_hold_secret
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.store.toml_file import MAX_NESTING, is_too_deep
 
 
@@ -41,17 +41,17 @@ class EventLog:
     """Appends to events.jsonl. `listeners` (the live view) get each event too, and `seen` keeps all events so far."""
 
     def __init__(self, path: Path, origin_ns: int | None = None) -> None:
-        self.origin_ns = time.monotonic_ns() if origin_ns is None else origin_ns
+        self.origin_ns = clock.monotonic_ns() if origin_ns is None else origin_ns
         self._encode = msgspec.json.Encoder(enc_hook=str).encode
         self._path = path
         self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
         self.listeners: list[Callable[[dict[str, Any]], None]] = []
         self.seen: list[dict[str, Any]] = []
-        self.emit("start", {"wall_ns": time.time_ns(), "pid": os.getpid()})
+        self.emit("start", {"wall_ns": clock.time_ns(), "pid": os.getpid()})
 
     def now(self) -> int:
         """Return the ns since the start of the run."""
-        return time.monotonic_ns() - self.origin_ns
+        return clock.monotonic_ns() - self.origin_ns
 
     def emit(self, kind: str, fields: Mapping[str, Any]) -> None:
         """Record one event now."""

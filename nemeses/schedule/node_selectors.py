@@ -25,7 +25,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
@@ -34,6 +33,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.node_roles import list_data_nodes
 from splitbrain.harness.core.primary_support import can_name_primary
 from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.nemeses.shared.partition_shapes import majority
 
@@ -278,7 +278,7 @@ async def _await_claimants(view: View, among: Sequence[str], may_wait: bool = Tr
     if view.running is not None and not can_name_primary(view.running.target):
         raise NoNodesSelected("no node reports itself as primary: this target cannot name one")
     wait_s = min(max(MIN_PRIMARY_WAIT_S, 2 * view.failover_s), MAX_PRIMARY_WAIT_S) if may_wait else 0.0
-    begun = time.monotonic()
+    begun = clock.monotonic()
     while True:
         try:
             claimed = await asyncio.wait_for(view.primaries(), scale_limit(PRIMARY_QUERY_TIMEOUT_S))
@@ -287,7 +287,7 @@ async def _await_claimants(view: View, among: Sequence[str], may_wait: bool = Tr
             claimed, problem = [], "the poll for the primary timed out"
         if claimants := [node for node in claimed if node in among]:
             return claimants
-        if (waited_s := time.monotonic() - begun) >= wait_s:
+        if (waited_s := clock.monotonic() - begun) >= wait_s:
             nobody = "no node" if len(among) == len(view.nodes) else f"none of {', '.join(among)}"
             why = problem or f"{nobody} reports itself as primary"
             raise NoNodesSelected(f"{why} in {waited_s:.0f} s of trying; primary-or-one falls back to a random node")

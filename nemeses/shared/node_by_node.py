@@ -8,7 +8,6 @@ it.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import chain
 from typing import Any
@@ -18,6 +17,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, PlaneDefaults
 from splitbrain.harness.core.protocols.optional import with_defaults
+from splitbrain.harness.core.util import clock
 from splitbrain.nemeses.schedule.node_selectors import MAX_PRIMARY_WAIT_S, NoNodesSelected, find_primaries
 
 MAX_STEP_S = 300.0  # for a node to exit, or to serve again; the final heal must be able to wait for that
@@ -62,7 +62,7 @@ async def restart_in_turn(
     It may have "order".
     """
     reports: dict[str, NodeEvidence] = {}
-    why, began = "", time.monotonic()
+    why, began = "", clock.monotonic()
     waiting = list(groups)
     takes_primary_last = params.get("order") == PRIMARY_LAST and len(groups) > 1
     while waiting:
@@ -73,13 +73,13 @@ async def restart_in_turn(
             break
         group = next(filter(primaries.isdisjoint, waiting), waiting[0])
         waiting.remove(group)
-        turn_began_s = time.monotonic() - began
+        turn_began_s = clock.monotonic() - began
         try:
             why = await _restart_group(plane, token, group, params, view, change, reports)
         except Unsupported as refusal:  # as when the run's final heal has begun
             why = f"{', '.join(group)}: {refusal}"
         for node in reports.keys() & group:
-            reports[node] |= {"began_after_s": round(turn_began_s, 3), "ended_after_s": round(time.monotonic() - began, 3)}
+            reports[node] |= {"began_after_s": round(turn_began_s, 3), "ended_after_s": round(clock.monotonic() - began, 3)}
             if takes_primary_last:
                 reports[node]["was_primary"] = node in primaries
         remaining = list(chain(*waiting))
@@ -94,7 +94,7 @@ async def restart_in_turn(
         "in_place": not why and was_up,
         "exercised": not why and was_up,
         "nodes": reports,
-        "took_ms": round((time.monotonic() - began) * 1e3, 1),
+        "took_ms": round((clock.monotonic() - began) * 1e3, 1),
     }
     if why:
         return Outcome("failed", why, evidence)
@@ -111,7 +111,7 @@ async def _restart_group(
     reports: dict[str, NodeEvidence],
 ) -> str:
     """Restart one group of nodes. Return the reason for a failure, or ""."""
-    start = time.monotonic()
+    start = clock.monotonic()
     limit_s = float(params["limit"])
     grace_s = max(choose_grace_s(node, params, view) for node in group)
     if params["by"] == "delete":
@@ -135,12 +135,12 @@ async def _restart_group(
         start_report = start_evidence.get("nodes", {}).get(node)
         if node in start_evidence.get("killed", {}) and (start_report is None or "waits_for" in start_report):
             return f"{node} was not restarted, because another fault keeps it down"
-        down_ms = (time.monotonic() - start) * 1e3
+        down_ms = (clock.monotonic() - start) * 1e3
         problem = await view.running.serves(node, limit_s) if view.running is not None else ""
         reports[node] |= {
             "in_place": not problem,
             "started_after_ms": round(down_ms, 1),
-            "served_after_s": round(time.monotonic() - start, 2),
+            "served_after_s": round(clock.monotonic() - start, 2),
         }
         if problem:
             return f"{node} was not serving {limit_s:.3g} s after its restart: {problem}"

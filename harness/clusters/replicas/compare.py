@@ -7,7 +7,6 @@ so a difference is reported only if two consecutive comparisons find it.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable
 from typing import Any
 
@@ -23,6 +22,7 @@ from splitbrain.harness.clusters.replicas.differences import (
 )
 from splitbrain.harness.core.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.util import clock
 
 CONFIRM_DELAY_S, POLL_INTERVAL_S = 0.1, 0.5
 DUMP_TIMEOUT_S = 10.0  # per node; dumping a large database is slow
@@ -47,10 +47,10 @@ class Comparison(msgspec.Struct):
 
 async def compare_replicas(target: Target, site: ClientSite, prefix: str, lasts_s: float, tell: Callable[[Comparison], None]) -> Comparison:
     """Compare until all nodes are equal or `lasts_s` has passed, calling `tell` with each result. Return the last result."""
-    begun = time.monotonic()
+    begun = clock.monotonic()
     while True:
         comparison = await _compare_twice(target, site, prefix)
-        comparison.took_s = round(time.monotonic() - begun, 2)
+        comparison.took_s = round(clock.monotonic() - begun, 2)
         tell(comparison)
         if comparison.equal or comparison.took_s >= lasts_s:
             return comparison

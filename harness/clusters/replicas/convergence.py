@@ -12,7 +12,6 @@ and the system has settled, so entries that differ then stay different.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
@@ -29,6 +28,7 @@ from splitbrain.harness.clusters.replicas.differences import (
 )
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
 from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.util import clock
 
 POLL_INTERVAL_S, DIVERGED_POLL_INTERVAL_S = 1.0, 0.25
 CONFIRM_DELAY_S = 0.05  # after the first comparison, so that pending writes can arrive
@@ -198,7 +198,7 @@ class ConvergenceMonitor:
         return [node for node, course in self.result.held.items() if course[-1][1] > MAX_ENTRIES]
 
     async def _compare(self, limit_s: float = DUMP_TIMEOUT_S) -> list[Difference]:
-        heal, begun_s, at_s = self.current_heal, time.monotonic(), self.now() / 1e9
+        heal, begun_s, at_s = self.current_heal, clock.monotonic(), self.now() / 1e9
         replicas = [access for access in self.accesses if access.node.name not in self.controllers]
         snapshot = await snapshot_replicas(self.target, replicas, self.prefix, limit_s)
         self.result.record_sizes(at_s, self.now() / 1e9, snapshot.dumps)

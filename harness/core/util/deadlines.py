@@ -10,11 +10,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import time
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, TypeVar
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.util import clock
 
 T = TypeVar("T")
 SLOWDOWN_VARIABLE = "SPLITBRAIN_SLOWDOWN"
@@ -34,6 +34,8 @@ def measure_load() -> float:
 
 def measure_slowdown() -> float:
     """Return the current factor for time limits, from 1 to MAX_SLOWDOWN. Raise UsageError if SPLITBRAIN_SLOWDOWN is invalid."""
+    if not clock.is_real():
+        return 1.0
     if not (text := os.environ.get(SLOWDOWN_VARIABLE, "")):
         return min(MAX_SLOWDOWN, max(1.0, round(measure_load() / (NORMAL_LOAD * (os.cpu_count() or 1)), 1)))
     with contextlib.suppress(ValueError):
@@ -53,14 +55,14 @@ class Deadline:
     """A time limit that starts now. When it expires it is extended as far as the load then justifies, unless it is `fixed`."""
 
     def __init__(self, limit_s: float, fixed: bool = False) -> None:
-        self._start, self._unscaled_s, self._fixed = time.monotonic(), limit_s, fixed
+        self._start, self._unscaled_s, self._fixed = clock.monotonic(), limit_s, fixed
         self.limit_s = limit_s
 
     def left(self) -> float:
         """Return the seconds until the deadline, or 0 if it has passed."""
-        if not self._fixed and time.monotonic() >= self._start + self.limit_s:
+        if not self._fixed and clock.monotonic() >= self._start + self.limit_s:
             self.limit_s = max(self.limit_s, scale_limit(self._unscaled_s))
-        return max(0.0, self._start + self.limit_s - time.monotonic())
+        return max(0.0, self._start + self.limit_s - clock.monotonic())
 
     async def wait(self, *futures: asyncio.Future[Any]) -> None:
         """Wait until one of the futures is done, or the time is up."""

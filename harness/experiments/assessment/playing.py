@@ -8,7 +8,6 @@ from __future__ import annotations
 import math
 import secrets
 import shutil
-import time
 import traceback
 from functools import partial
 from pathlib import Path
@@ -20,6 +19,7 @@ from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, SplitbrainError, UsageError, summarize_error
 from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.hangup import defer_hangup
 from splitbrain.harness.core.util.interrupts import defer_first_interrupt, interrupt_on_sigterm
 from splitbrain.harness.core.util.live_runs import mark_run_as_live
@@ -109,7 +109,7 @@ class Assessment:
         plan = self.make_plan()
         self._folder = create_run_folder(Path(plan.store), plan, secrets.token_hex(3))
         self._say(f"run {self._folder.name}, seed {plan.seed}: each failure alone, on a healthy system")
-        deadline = time.monotonic() + defaults.ROUND_LIMIT
+        deadline = clock.monotonic() + defaults.ROUND_LIMIT
         try:
             with mark_run_as_live(), interrupt_on_sigterm():
                 self._store_record()
@@ -175,7 +175,7 @@ class Assessment:
             if self._has_found_something():
                 part.not_played = "they follow only if nothing was found; --nemesis default plays them"
                 continue
-            share_s = math.floor((deadline - time.monotonic()) / (len(names) - index))
+            share_s = math.floor((deadline - clock.monotonic()) / (len(names) - index))
             if share_s < MIN_EPISODES_S:
                 continue
             part.not_played, part.is_missing = NOT_REACHED, True

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import re
-import time
 from contextlib import ExitStack
 
 from msgspec.structs import replace
@@ -13,6 +12,7 @@ from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import CopyDiscarded
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.experiments.assessment.services import Service, list_services
 from splitbrain.harness.run.preparation.facts import Facts, inspect_selection, open_system
@@ -56,14 +56,14 @@ def await_health(service: Service) -> str:
     if before is None or not before.answered:  # each run surveys it in its own process, once it is ready
         return ""
     plan = get_faulted_plan(service.decide().make_plan())
-    deadline = time.monotonic() + scale_limit(HEALTH_WAIT_S) + (before.failover_s or 0.0)
+    deadline = clock.monotonic() + scale_limit(HEALTH_WAIT_S) + (before.failover_s or 0.0)
     while True:
         try:
             service.adopt_survey(_survey_healthy_system(plan, before))
         except SplitbrainError as error:
-            if time.monotonic() >= deadline:
+            if clock.monotonic() >= deadline:
                 return mask(error.seen)
-            time.sleep(HEALTH_POLL_S)
+            clock.sleep(HEALTH_POLL_S)
         else:
             return ""
 

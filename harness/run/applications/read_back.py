@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Callable, Sequence
 
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.op import OK, Op
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.history.keys import has_named_key
 from splitbrain.harness.run.clients.write_sampler import Written
 from splitbrain.harness.run.workers.client_worker import ClientWorker
@@ -34,7 +34,7 @@ class ReadBack:
         """Take note of a recorded op."""
         if len(self._acknowledged) < CHECKED_WRITES and op.is_client and (op.type, op.f) == (OK, "add"):
             key, value = (op.value["key"], op.value["value"]) if has_named_key(op.value) else (None, op.value)
-            self._acknowledged.append((Written(op.index, op.f, key, value), time.monotonic()))
+            self._acknowledged.append((Written(op.index, op.f, key, value), clock.monotonic()))
 
     async def watch(self, make_workers: Callable[[], Sequence[ClientWorker]], healthy_s: float, stop_load: asyncio.Event) -> None:
         """End the load shortly before the end of the healthy phase, if reads have succeeded and shown none of the writes."""
@@ -57,7 +57,7 @@ class ReadBack:
     async def _find_any(self, workers: Sequence[ClientWorker]) -> bool:
         for write, acknowledged_at in self._acknowledged:
             for worker in workers:
-                is_due = time.monotonic() - acknowledged_at >= MIN_AGE_S
+                is_due = clock.monotonic() - acknowledged_at >= MIN_AGE_S
                 read = await worker.invoke(write.make_read(worker.node))
                 if read.type != OK:
                     continue

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Awaitable, Callable, Sequence
 
 from splitbrain.harness.clusters.attached.run_data import data_prefix
@@ -20,6 +19,7 @@ from splitbrain.harness.core.protocols.entry_point import AdaptsToEntryPoint, En
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.system_files import FileTarget
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.run.clients.client_routes import EntryRoutes
@@ -73,7 +73,7 @@ class EntryCheck:
         self._entries = [_allow_time(routes.make_access(node)) for node in routes.entry.nodes]
         self._prefix = data_prefix(self._servers[0].site.run_id)
         ready_s = float(target.opt["ready_timeout"])
-        is_starting = time.time() - routes.entry.started < STARTUP_AGE_S
+        is_starting = clock.time() - routes.entry.started < STARTUP_AGE_S
         self._patience_s = ready_s if is_starting else min(ready_s, scale_limit(PATIENCE_S))
 
     async def run(self) -> None:
@@ -138,12 +138,12 @@ class EntryCheck:
 
     async def _retry(self, request: Request, accesses: Sequence[Access]) -> str:
         """Try the nodes in turn until one succeeds. Return "", or the last problem once the time is up."""
-        deadline, problem = time.monotonic() + self._patience_s, ""
+        deadline, problem = clock.monotonic() + self._patience_s, ""
         while True:
             for access in accesses:
                 if not (problem := await _attempt(request, access)):
                     return ""
-            if time.monotonic() > deadline:
+            if clock.monotonic() > deadline:
                 return problem
             await asyncio.sleep(RETRY_INTERVAL_S)
 

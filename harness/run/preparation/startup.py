@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import re
-import time
 from collections.abc import Callable, Sequence
 
 from splitbrain.harness.clusters.admission import (
@@ -17,6 +16,7 @@ from splitbrain.harness.clusters.connections import has_name, names_host
 from splitbrain.harness.core.errors import StartingError
 from splitbrain.harness.core.protocols.containers import RECENT_START_S, Container
 from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.launchers import is_idle, name_program
 from splitbrain.harness.run.preparation import late_members
@@ -39,7 +39,7 @@ def await_startup(plan: Plan, inspect: Callable[[], ProjectReport], needs_health
     A report that forbids a run stands until the systems answer again, because --yes would accept a check that has merely failed.
     A container that should have become a member, but has not, is added to its system's `absent_members`.
     """
-    wait, began = StartupWait(read_ready_timeout(plan)), time.time()
+    wait, began = StartupWait(read_ready_timeout(plan)), clock.time()
     forbidding: ProjectReport | None = None
     while True:
         try:
@@ -55,7 +55,7 @@ def await_startup(plan: Plan, inspect: Callable[[], ProjectReport], needs_health
             signs = _list_late_members(plan, project, began) + _list_startups(project, began, needs_health, needs_system)
             if not any(wait.should_retry(*each) for each in signs):
                 return _note_absent_members(forbidding or project)
-        time.sleep(STARTUP_POLL_S)
+        clock.sleep(STARTUP_POLL_S)
 
 
 def read_ready_timeout(plan: Plan) -> float | None:
@@ -110,7 +110,7 @@ def _list_late_members(plan: Plan, project: ProjectReport, began: float) -> list
                 weak.append((reason, node.started))
     signs = [(reason, started + scale_limit(FORMING_AGE_S) - began) for reason, started in strong]
     short_s = scale_limit(UNHEALTHY_AGE_S)
-    return signs + [(reason, started + short_s - began) for reason, started in weak if time.time() < started + short_s]
+    return signs + [(reason, started + short_s - began) for reason, started in weak if clock.time() < started + short_s]
 
 
 def _is_not_up_yet(why_left_out: str) -> bool:

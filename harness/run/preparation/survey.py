@@ -45,6 +45,7 @@ from splitbrain.harness.core.protocols.target import Node, Site, Target, get_dec
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.target_loading import load_target_class, read_target_options
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.user_code import call_hook, to_user_error
 from splitbrain.harness.run.preflight.fault_notices import EFFECTS_NEEDING_OWN_NODES
@@ -248,12 +249,12 @@ def inspect_project(attach: Attach, options: Mapping[str, Any], target: str = ""
     options: the target's options from `-o`, for values that the containers do not reveal.
     target: detect only this target, which may be a user's file.
     """
-    return asyncio.run(_inspect_attached(attach, options, target, send_requests=False))[0]
+    return clock.run(_inspect_attached(attach, options, target, send_requests=False))[0]
 
 
 def probe_project(attach: Attach, options: Mapping[str, Any], openapi: OpenApi = "") -> tuple[ProjectReport, Api | None]:
     """Inspect a project as `inspect_project` does, and also send GET requests to find its HTTP services and its API."""
-    return asyncio.run(_inspect_attached(attach, options, "", send_requests=True, openapi=openapi))
+    return clock.run(_inspect_attached(attach, options, "", send_requests=True, openapi=openapi))
 
 
 def inspect_hosts(ssh: Ssh, options: Mapping[str, Any], target: str = "") -> ProjectReport:
@@ -261,7 +262,7 @@ def inspect_hosts(ssh: Ssh, options: Mapping[str, Any], target: str = "") -> Pro
     from splitbrain.harness.clusters.ssh.inspector import open_hosts
 
     with open_hosts(ssh) as environment:
-        return asyncio.run(_inspect_systems(environment, options, target))
+        return clock.run(_inspect_systems(environment, options, target))
 
 
 class _ReadySystem(NamedTuple):

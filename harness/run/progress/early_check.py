@@ -14,12 +14,12 @@ import shutil
 import signal
 import sys
 import tempfile
-import time
 from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
 
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.store.assertions import ASSERTIONS_FILE
 from splitbrain.harness.store.statuses import STATUS_FILE
 
@@ -47,12 +47,12 @@ async def wait_for_violation(folder: Path, is_suspected: Callable[[], bool], pau
     was_suspected = False
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as copy, contextlib.closing(_CheckerProcess(folder, Path(copy))) as checker:
         while True:
-            begun = time.monotonic()
+            begun = clock.monotonic()
             violation = await checker.ask()
             if violation.type:
                 return violation
-            next_check_at = time.monotonic() + max(MIN_PAUSE_S, pause_factor * (time.monotonic() - begun))
-            while time.monotonic() < next_check_at and (was_suspected or not is_suspected()):
+            next_check_at = clock.monotonic() + max(MIN_PAUSE_S, pause_factor * (clock.monotonic() - begun))
+            while clock.monotonic() < next_check_at and (was_suspected or not is_suspected()):
                 await asyncio.sleep(POLL_INTERVAL_S)
             was_suspected = was_suspected or is_suspected()
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-import time
 from collections.abc import Sequence
 
 import msgspec
@@ -23,6 +22,7 @@ from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.system_files import FileTarget
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.write_doubts import ARRIVING, DOUBT_EVENT, INCOMPLETE, LATE_WAIT_EVENT, WriteDoubt
 from splitbrain.harness.run.recovery.final_outages import FinalOutages
@@ -200,8 +200,8 @@ class FinalPhase:
     async def _outlast_outage(self, interpreter: Interpreter, limit_s: float) -> None:
         """Start the final reads over until every node answers. A fault can set off a failover long after it was healed."""
         self._say(f"final reads failed, so they are tried again for up to {limit_s:.0f} s")
-        deadline, pause_s = time.monotonic() + limit_s, PAUSE_S
-        while time.monotonic() < deadline and not self._stop.is_set():
+        deadline, pause_s = clock.monotonic() + limit_s, PAUSE_S
+        while clock.monotonic() < deadline and not self._stop.is_set():
             await asyncio.sleep(pause_s)
             interpreter.extend_timeout(self.extended_timeout_s)  # new clients look for the primary again
             outages = await self._read_all(interpreter, self._workload.final())

@@ -13,7 +13,6 @@ The wait for missing writes is always patient, since a retry may follow a long b
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
 from typing import Any
 
@@ -27,6 +26,7 @@ from splitbrain.harness.core.errors import UsageError, summarize_error
 from splitbrain.harness.core.not_leader import NOT_LEADER, is_not_leader
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
 from splitbrain.harness.run.recovery.late_writes import Arrivals, LateWrites
 
@@ -58,11 +58,11 @@ async def wait_until_in_sync(target: Target, accesses: Sequence[Access], limit_s
             raise UsageError(message, way_out="return None if the node has caught up, else what it lacks")
         return answer
 
-    begun, last_lagging, announced = time.monotonic(), dict[str, str](), False
+    begun, last_lagging, announced = clock.monotonic(), dict[str, str](), False
     while True:
         answers = await asyncio.gather(*map(ask, accesses))
         lagging = {access.node.name: answer for access, answer in zip(accesses, answers, strict=True) if answer is not None}
-        waited_s = time.monotonic() - begun
+        waited_s = clock.monotonic() - begun
         if not lagging or waited_s >= limit_s:
             return FinalWaitResult("in_sync", round(waited_s, 2), limit_s, LIMIT if lagging else IN_SYNC, lagging or last_lagging)
         last_lagging = lagging
@@ -76,12 +76,12 @@ async def wait_until_replicas_equal(
     convergence: ConvergenceMonitor, limit_s: float, is_patient: Callable[[], bool], say: Say
 ) -> FinalWaitResult | None:
     """Wait until all replicas are equal, stop making progress, or the time is up. Return None if some node gave no dump."""
-    begun, comparisons_before = time.monotonic(), convergence.comparison_count
+    begun, comparisons_before = clock.monotonic(), convergence.comparison_count
     convergence.waited_for = True
     convergence.healed_event.set()
     announced = False
     while True:
-        waited_s = time.monotonic() - begun
+        waited_s = clock.monotonic() - begun
         # Only a comparison made since this wait began is trusted. `silent` has the nodes that gave no dump, `apart` the
         # differences, and `still_s` the time without progress.
         is_fresh = convergence.comparison_count > comparisons_before
@@ -177,18 +177,18 @@ async def repeat_final_reads(
 
     The callback runs a generator for at most the given number of seconds.
     """
-    begun = last_progress = time.monotonic()
+    begun = last_progress = clock.monotonic()
     disputed, pause_s = answers.find_disagreements(), PAUSE_S
     arrivals = Arrivals(answers.count_missing())
     is_resolving, ended = False, IN_SYNC
     while disputed or arrivals.missing:
-        now = time.monotonic()
+        now = clock.monotonic()
         stalled = now - last_progress >= READS_STALL_S and not is_patient() and not arrivals.missing
         if stalled or (now - begun >= limit_s and not is_resolving):
             ended = LIMIT if now - begun >= limit_s else STANDSTILL
             break
         await asyncio.sleep(min(pause_s, max(0.0, limit_s - (now - begun))))
-        round_limit_s = max(READS_STALL_S, limit_s - (time.monotonic() - begun))
+        round_limit_s = max(READS_STALL_S, limit_s - (clock.monotonic() - begun))
         await run_reads(answers.build_retries(disputed, threads), round_limit_s)
         previously_disputed, disputed, pause_s = disputed, answers.find_disagreements(), min(2 * pause_s, MAX_PAUSE_S)
         arrivals.note(answers.count_missing())
@@ -196,8 +196,8 @@ async def repeat_final_reads(
         # But a backlog may shrink for hours, and what it still holds is reported as undecided.
         is_resolving = len(disputed) < len(previously_disputed) and not arrivals.is_arriving()
         if disputed != previously_disputed:
-            last_progress = time.monotonic()
-    waited_s = round(time.monotonic() - begun, 2)
+            last_progress = clock.monotonic()
+    waited_s = round(clock.monotonic() - begun, 2)
     return FinalWaitResult("reads", waited_s, limit_s, ended, {}, arrivals.arrived, arrivals.missing, arrivals.is_arriving())
 
 

@@ -6,13 +6,13 @@ They are separate because a fault ends with the completion of its heal, and a no
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 from splitbrain.harness.core.errors import LostError, SplitbrainError
 from splitbrain.harness.core.op import FAIL, OK, Op
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, HealEvidence
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN
 from splitbrain.harness.run.workers.interpreter import NEMESIS_TIMEOUT_S
 
@@ -36,7 +36,7 @@ class HealWorker:
     def __init__(self, plane: FaultPlane, recover: Recover, ready_s: float) -> None:
         self.plane, self.recover = plane, recover
         self.limit_s = (NEMESIS_TIMEOUT_S + ready_s) * MAX_SLOWDOWN  # its deadline: every node may need its full time to become ready
-        self.healed_s: float | None = None  # time.monotonic() when the wait for the nodes ended
+        self.healed_s: float | None = None  # clock.monotonic() when the wait for the nodes ended
         self.lost: LostError | None = None
         self.unrecovered: frozenset[str] = frozenset()  # nodes that did not serve again
         self._evidence: HealEvidence | None = None
@@ -64,7 +64,7 @@ class HealWorker:
             self._recovery = self._recovery or asyncio.ensure_future(self.recover())
             value["not_recovered"] = await asyncio.shield(self._recovery)
             self.unrecovered = frozenset(str(entry["node"]) for entry in value["not_recovered"])
-            self.healed_s = time.monotonic()
+            self.healed_s = clock.monotonic()
         why = "; ".join(evidence["left"]) or None
         return Op(-1, 0, op.process, OK if evidence["healed"] else FAIL, op.f, value, why)
 

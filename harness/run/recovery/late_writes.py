@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import logging
-import time
 from collections.abc import Iterator
 
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.expected_writes import ExpectedDeliveries, ExpectedValues
+from splitbrain.harness.core.util import clock
 
 log = logging.getLogger(__name__)
 MIN_QUIET_S = 5.0
@@ -78,7 +78,7 @@ class Arrivals:
 
     def __init__(self, missing: int) -> None:
         self.missing = self._most = self._fewest = missing
-        self._changed_at = self._counted_at = time.monotonic()
+        self._changed_at = self._counted_at = clock.monotonic()
         self._longest_gap_s = 0.0
 
     @property
@@ -88,7 +88,7 @@ class Arrivals:
 
     def note(self, missing: int) -> None:
         """Record the number after a round of reads."""
-        self.missing, self._counted_at = missing, time.monotonic()
+        self.missing, self._counted_at = missing, clock.monotonic()
         if missing > self._most:  # a read has been answered for the first time
             self._most = self._fewest = missing
         elif missing < self._fewest:

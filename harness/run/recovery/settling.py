@@ -8,10 +8,10 @@ the last fault has set off. It ends sooner if no such failover can be pending, a
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable, Collection
 
 from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.run.watchers.active_faults import ActiveFault
 
 MIN_SETTLE_S = 3.0
@@ -30,11 +30,11 @@ class PendingFailovers:
 
     def note_lifted(self, fault: ActiveFault) -> None:
         """Note that a fault has just ended."""
-        self._lifted_at[fault.struck] = time.monotonic()
+        self._lifted_at[fault.struck] = clock.monotonic()
 
     def is_possible(self, primaries: Collection[str], data_nodes: Collection[str], members: int = 0) -> bool:
         """Return False if the faults of the last failover time affected only a minority of the data nodes, and none that is primary now."""
-        recent = [nodes for nodes, lifted_at in self._lifted_at.items() if time.monotonic() - lifted_at < self._failover_s]
+        recent = [nodes for nodes, lifted_at in self._lifted_at.items() if clock.monotonic() - lifted_at < self._failover_s]
         if not recent:
             return False
         if not primaries or not all(recent):  # it is unknown who leads, or whom a fault affected
@@ -47,7 +47,7 @@ class PendingFailovers:
 
 
 class Settling:
-    """Takes from `least_s` to `limit_s`. `get_start` returns the time.monotonic() at which it began, or None before that."""
+    """Takes from `least_s` to `limit_s`. `get_start` returns the clock.monotonic() at which it began, or None before that."""
 
     def __init__(
         self, least_s: float, limit_s: float, get_start: Callable[[], float | None], check_settled: Callable[[], Awaitable[bool]]
@@ -58,7 +58,7 @@ class Settling:
 
     def _get_elapsed_s(self) -> float:
         start = self._get_start()
-        return 0.0 if start is None else time.monotonic() - start
+        return 0.0 if start is None else clock.monotonic() - start
 
     async def watch(self) -> None:
         """Look for the evidence that ends the part under load. Run this beside the load."""
@@ -78,7 +78,7 @@ class Settling:
         """Wait out the quiet part. If the load was interrupted, this takes over its time, because the final reads depend on it."""
         elapsed_s = self._get_elapsed_s()
         shortest_s, longest_s = (max(total_s * QUIET_SHARE, total_s - elapsed_s) for total_s in (self._least_s, self._limit_s))
-        deadline = time.monotonic() + longest_s
+        deadline = clock.monotonic() + longest_s
         await asyncio.sleep(shortest_s)
-        while shortest_s < longest_s and time.monotonic() < deadline and not await self._check_settled():
-            await asyncio.sleep(min(CHECK_EVERY_S, deadline - time.monotonic()))
+        while shortest_s < longest_s and clock.monotonic() < deadline and not await self._check_settled():
+            await asyncio.sleep(min(CHECK_EVERY_S, deadline - clock.monotonic()))

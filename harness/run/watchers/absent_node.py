@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import os
 import re
-import time
 from collections import Counter
 from pathlib import Path
 from typing import NamedTuple
 
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.log_tail import ERROR, MAX_LENGTH, STAMP
 
 MAX_READ_BYTES, MAX_REMEMBERED = 262_144, 10_000
@@ -37,7 +37,7 @@ WAITING = re.compile(r"connect|time.?out|timed out|deadline|unreachable|unavaila
 
 
 class RepeatedError(NamedTuple):
-    """What a stuck node repeats, in its log or as its reply. `since` is the time.monotonic() of its last progress."""
+    """What a stuck node repeats, in its log or as its reply. `since` is the clock.monotonic() of its last progress."""
 
     line: str
     since: float
@@ -80,14 +80,14 @@ class AbsentNode:
 
     def __init__(self, usual_lines: frozenset[str], after: int | None) -> None:
         self._usual_lines, self.after = usual_lines, after
-        self.since = self._progressed_at = self._reply_since = time.monotonic()
+        self.since = self._progressed_at = self._reply_since = clock.monotonic()
         self.reply = ""
         self._counts: Counter[str] = Counter()  # in how many polls each text came
         self._errors: dict[str, _Error] = {}
 
     def note(self, reply: str, lines: list[str]) -> None:
         """Take note of one poll: why the node is not ready, and what it has logged since the last one."""
-        now = time.monotonic()
+        now = clock.monotonic()
         if reply != self.reply:
             self.reply, self._reply_since = reply, now
         if len(self._counts) > MAX_REMEMBERED:
@@ -121,7 +121,7 @@ class AbsentNode:
         return max(repeated, key=lambda error: error.is_lasting, default=None)
 
     def _is_current(self, error: _Error) -> bool:
-        return error.seen_at > self._progressed_at and time.monotonic() - error.seen_at <= MAX_PAUSES * error.longest_pause_s
+        return error.seen_at > self._progressed_at and clock.monotonic() - error.seen_at <= MAX_PAUSES * error.longest_pause_s
 
 
 def _is_own_error(line: str) -> bool:

@@ -10,7 +10,6 @@ import asyncio
 import base64
 import contextlib
 import logging
-import time
 from collections import Counter
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
@@ -18,6 +17,7 @@ from pathlib import Path
 from splitbrain.harness.core.errors import summarize_error
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, SdkOutput
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count, shorten
 from splitbrain.harness.core.util.sdk_output import CHUNK_BYTES, VARIABLE
@@ -84,7 +84,7 @@ class AssertionReader:
         asked = self._events.now()
         try:
             outputs = await self._cluster.read_sdk_output()
-            self._now, began_s = self._events.now(), time.monotonic()
+            self._now, began_s = self._events.now(), clock.monotonic()
             self._is_behind = self._take(outputs)
         except Exception as error:  # a host that is lost, an agent that restarts: the next poll may get it all
             self.problem = summarize_error(error)
@@ -93,7 +93,7 @@ class AssertionReader:
         self.problem = ""
         if not self._is_behind:  # otherwise what comes next may be just as old
             self._since = asked
-        return time.monotonic() - began_s if outputs else None
+        return clock.monotonic() - began_s if outputs else None
 
     def finish(self) -> None:
         """Parse the lines that were never ended, and report what was not understood, stored or read."""

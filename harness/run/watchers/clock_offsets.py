@@ -11,7 +11,6 @@ and `unread` maps a name to the reason why its clock could not be read.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -19,6 +18,7 @@ from typing import Any
 from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.util import clock
 
 SAMPLE_INTERVAL_S = 1.0
 BOOT_ID_FILE = Path("/proc/sys/kernel/random/boot_id")
@@ -30,19 +30,19 @@ async def watch_clocks(plane: FaultPlane, nodes: Sequence[str], emit: Emit) -> N
         return
     pids: dict[str, Sequence[int]] = {}
     while True:
-        begun = time.monotonic()
+        begun = clock.monotonic()
         try:
             if not all(pids.get(node) for node in nodes):  # at the start, and after a restart of a node
                 pids = {node: place["pids"] for node, place in (await plane.places(nodes)).items()}
-            sent_ns = time.time_ns()
+            sent_ns = clock.time_ns()
             answer = await plane.read("offsets", nodes=pids)
-            fields = compute_offsets(answer["nodes"], sent_ns, time.time_ns())
+            fields = compute_offsets(answer["nodes"], sent_ns, clock.time_ns())
         except Exception as error:  # lost host, restarting agent: these figures are only for the report
             fields = {"nodes": {}, "unread": dict.fromkeys(nodes, str(error).partition("\n")[0] or type(error).__name__)}
         # Forget the pids of nodes that could not be read, so that the next turn looks them up again.
         pids = {node: node_pids for node, node_pids in pids.items() if node in fields["nodes"]}
         emit("offset", fields)
-        await asyncio.sleep(max(0.0, SAMPLE_INTERVAL_S - (time.monotonic() - begun)))
+        await asyncio.sleep(max(0.0, SAMPLE_INTERVAL_S - (clock.monotonic() - begun)))
 
 
 def compute_offsets(readings: Mapping[str, Any], sent_ns: int, received_ns: int) -> dict[str, Any]:

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any
@@ -23,6 +22,7 @@ from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, EventSink, has_default_timeout, start_ready_timeout
 from splitbrain.harness.core.service import STUCK_EVENT, is_read_only_txn
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.run.watchers.absent_node import AbsentNode, LogReader, RepeatedError, generalize_line
 from splitbrain.harness.run.watchers.active_faults import ActiveFault, ActiveFaults
 from splitbrain.harness.run.watchers.rejoin_watcher import probe_node
@@ -49,7 +49,7 @@ class HealthWatcher:
         self._excused: dict[str, list[str]] = {}  # fault -> the nodes that may fail because of it
         self._changing: set[int | str] = set()  # the processes that are injecting or healing
         self._last_lifted: int | None = None
-        self._changed_at = self._written_at = time.monotonic()
+        self._changed_at = self._written_at = clock.monotonic()
         self.has_given_up = False  # the wait for recovery was ended because of broken nodes
 
     def _list_nodes(self) -> list[str]:
@@ -65,12 +65,12 @@ class HealthWatcher:
         """Note a recorded operation."""
         if op.is_client:
             if op.type == OK and op.f not in self._read_only and not is_read_only_txn(op.value):
-                self._written_at = time.monotonic()
+                self._written_at = clock.monotonic()
         elif op.process == NEMESIS:  # the final heal changes nothing unless it lifts a fault
             self._unprobed.update(set(self._list_nodes()).difference(self._absent))
         elif op.type != INVOKE:
             self._changing.discard(op.process)
-            self._changed_at = time.monotonic()
+            self._changed_at = clock.monotonic()
         else:
             self._changing.add(op.process)
             if not self._usual_lines:
@@ -78,7 +78,7 @@ class HealthWatcher:
 
     def note_lifted(self, fault: ActiveFault) -> None:
         """Note that a fault has just ended."""
-        self._last_lifted, self._changed_at = fault.invoked, time.monotonic()
+        self._last_lifted, self._changed_at = fault.invoked, clock.monotonic()
         self._unprobed.update(self._list_nodes())
 
     def on_event(self, event: Mapping[str, Any]) -> None:
@@ -140,7 +140,7 @@ class HealthWatcher:
         stuck = {}
         for node in self._list_unexcused():
             error = self._absent[node].find_repeated_error()
-            if error is not None and time.monotonic() - max(error.since, self._changed_at) >= MIN_STUCK_S:
+            if error is not None and clock.monotonic() - max(error.since, self._changed_at) >= MIN_STUCK_S:
                 stuck[node] = error
         return stuck if len(stuck) == len(self._absent) else {}
 
@@ -151,7 +151,7 @@ class HealthWatcher:
         return stuck if all(self._measure_wait_s(node) >= limit_s for node in stuck) else {}
 
     def _measure_wait_s(self, node: str) -> float:
-        return time.monotonic() - max(self._changed_at, self._absent[node].since)
+        return clock.monotonic() - max(self._changed_at, self._absent[node].since)
 
     def _describe(self, node: str, error: RepeatedError) -> str:
         return f'it keeps logging "{error.line}"' if error.is_logged else self._absent[node].reply
@@ -162,14 +162,14 @@ class HealthWatcher:
 
     async def _find_dead_nodes(self) -> list[str]:
         """Return the nodes that are gone, if the cluster is dead."""
-        if time.monotonic() - self._written_at < DEAD_S:
+        if clock.monotonic() - self._written_at < DEAD_S:
             return []
         gone = [node for node in self._list_unexcused() if await self._is_gone(node)]
         return gone if self._is_half_of_cluster(gone) else []
 
     async def _is_gone(self, node: str) -> bool:
         absent = self._absent.get(node)
-        if absent is None or time.monotonic() - absent.since < DEAD_S:
+        if absent is None or clock.monotonic() - absent.since < DEAD_S:
             return False
         if node in self._exited:
             with contextlib.suppress(SplitbrainError, OSError):
@@ -178,14 +178,14 @@ class HealthWatcher:
         error = absent.find_repeated_error()
         if error is None or not error.is_lasting:
             return False
-        return time.monotonic() - error.since >= max(MIN_STUCK_S, STUCK_FAILOVERS * self._failover_s)
+        return clock.monotonic() - error.since >= max(MIN_STUCK_S, STUCK_FAILOVERS * self._failover_s)
 
     def _list_suspects(self) -> list[str]:
         """Return the nodes that may be broken. Another fault would hide whether they are, and which one broke them."""
         absent = self._list_unexcused()
-        if self._is_half_of_cluster(absent) and time.monotonic() - self._written_at >= POLL_S:
+        if self._is_half_of_cluster(absent) and clock.monotonic() - self._written_at >= POLL_S:
             return absent
-        overdue_at = time.monotonic() - self._get_ready_timeout_s()
+        overdue_at = clock.monotonic() - self._get_ready_timeout_s()
         running = {node: self._absent[node] for node in absent if node not in self._exited}
         return [node for node, state in running.items() if state.has_lasting_error() or state.since < overdue_at]
 

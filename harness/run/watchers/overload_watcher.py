@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from statistics import fmean
 
 from splitbrain.harness.core.overload import CPU, MEMORY, OVERLOAD_EVENT, WINDOW_S
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import NORMAL_LOAD
 from splitbrain.harness.core.util.machine_load import CpuLoad, CpuMeter
 from splitbrain.harness.core.util.memory import is_memory_low
@@ -18,6 +19,8 @@ SATURATED = 0.95
 
 async def watch_overload(events: EventLog) -> None:
     """Emit an event after each window in which the machine lacked CPU or memory."""
+    if not clock.is_real():
+        return
     meter = CpuMeter()
     while True:
         since_ns = events.now()

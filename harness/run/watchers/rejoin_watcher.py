@@ -10,7 +10,6 @@ the later ones count.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Mapping
 from typing import Any
 
@@ -20,6 +19,7 @@ from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED, Change
 from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, EventSink
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.run.watchers.active_faults import ActiveFault, ActiveFaults
 from splitbrain.harness.run.watchers.primary_claims import MAX_MISSED_POLLS
@@ -102,9 +102,9 @@ class RejoinWatcher:
             task.cancel()
 
     async def _watch(self, node: str) -> None:
-        begun = time.monotonic()
+        begun = clock.monotonic()
         while not await self._record_if_rejoined(node):
-            pause_s = max(PROBE_EVERY_S, PAUSE_SHARE * (time.monotonic() - begun))
+            pause_s = max(PROBE_EVERY_S, PAUSE_SHARE * (clock.monotonic() - begun))
             await asyncio.sleep(min(pause_s, MAX_PAUSE_S))
 
     async def _record_if_rejoined(self, node: str) -> bool:

@@ -8,10 +8,11 @@ created.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import Any
+
+from splitbrain.harness.core.util import clock
 
 Tasks = set[asyncio.Task[Any]]
 CANCEL_TIMEOUT_S, CANCEL_INTERVAL_S = 0.3, 0.01
@@ -34,8 +35,8 @@ async def call_tracking_tasks(call: Callable[[], Any], started: Tasks) -> Any:
 
 async def cancel_tasks(started: Tasks) -> None:
     """Cancel the tasks repeatedly until they end or time runs out: some libraries catch a cancellation to wait for the server again."""
-    deadline = time.monotonic() + CANCEL_TIMEOUT_S
-    while started and time.monotonic() < deadline:
+    deadline = clock.monotonic() + CANCEL_TIMEOUT_S
+    while started and clock.monotonic() < deadline:
         for task in list(started):
             task.cancel()
         await asyncio.wait(list(started), timeout=CANCEL_INTERVAL_S)

@@ -13,7 +13,6 @@ import contextlib
 import inspect
 import math
 import threading
-import time
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -22,6 +21,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite, NotLeader, summ
 from splitbrain.harness.core.op import FAIL, INFO, Op
 from splitbrain.harness.core.protocols.capabilities import Result
 from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.user_code import PROGRAMMING_ERRORS, locate_in_user_code
 from splitbrain.harness.run.workers.call_tasks import Tasks, call_tracking_tasks, cancel_tasks
 
@@ -56,7 +56,7 @@ class ClientWorker:
         self.rename_error: Callable[[str, str], str] = lambda f, error: error  # marks the refusals of followers
         self.backoff_s = 0.0
         self.max_backoff_s = BACK_OFF_MAX_S
-        self.not_before = 0.0  # time.monotonic() before which no client is opened
+        self.not_before = 0.0  # clock.monotonic() before which no client is opened
         self.lock = threading.Lock()  # protects `client` and the next two: a blocking call runs in its own thread
         self.generation = 0  # incremented by `retire`
         self.opening = False  # the call in progress has no client yet, so it has sent nothing
@@ -75,8 +75,8 @@ class ClientWorker:
             client = None
             try:
                 self._begin_open(generation)
-                await asyncio.sleep(max(0.0, self.not_before - time.monotonic()))
-                began = time.monotonic()
+                await asyncio.sleep(max(0.0, self.not_before - clock.monotonic()))
+                began = clock.monotonic()
                 client = self.open_client(node)
                 opening = client.open()
                 if inspect.isawaitable(opening):
@@ -86,7 +86,7 @@ class ClientWorker:
                 raise
             except Exception as error:
                 return self._handle_open_error(op, error, client, generation)
-            self.fastest_open_s = min(self.fastest_open_s, time.monotonic() - began)
+            self.fastest_open_s = min(self.fastest_open_s, clock.monotonic() - began)
             if not self._adopt_client(client, node, generation):
                 return self._make_completion(op, FAIL, "no-client: given up")
         try:
@@ -113,13 +113,13 @@ class ClientWorker:
             client = None
             try:
                 self._begin_open(generation)
-                time.sleep(max(0.0, self.not_before - time.monotonic()))
-                began = time.monotonic()
+                clock.sleep(max(0.0, self.not_before - clock.monotonic()))
+                began = clock.monotonic()
                 client = self.open_client(node)
                 client.open()
             except Exception as error:
                 return self._handle_open_error(op, error, client, generation)
-            self.fastest_open_s = min(self.fastest_open_s, time.monotonic() - began)
+            self.fastest_open_s = min(self.fastest_open_s, clock.monotonic() - began)
             if not self._adopt_client(client, node, generation):
                 return self._make_completion(op, FAIL, "no-client: given up")
         try:
@@ -156,7 +156,7 @@ class ClientWorker:
 
     def _back_off(self) -> None:
         self.backoff_s = min(self.max_backoff_s, self.backoff_s * 2 or BACK_OFF_S)
-        self.not_before = time.monotonic() + self.backoff_s
+        self.not_before = clock.monotonic() + self.backoff_s
 
     def _handle_error(self, op: Op, error: BaseException, client: Any, generation: int) -> Op:
         error_table = getattr(client, "errors", None)
@@ -225,11 +225,11 @@ class ClientWorker:
     async def close(self) -> None:
         """Close the client at the end of the run, and wait at most a second for clients that are closing."""
         self.retire()
-        deadline = time.monotonic() + CLOSE_LIMIT_S
+        deadline = clock.monotonic() + CLOSE_LIMIT_S
         tasks = {closing for closing in self.closing if isinstance(closing, asyncio.Task)}
         if tasks:
             await asyncio.wait(tasks, timeout=CLOSE_LIMIT_S)
-        while time.monotonic() < deadline and any(isinstance(old, threading.Thread) and old.is_alive() for old in self.closing):
+        while clock.monotonic() < deadline and any(isinstance(old, threading.Thread) and old.is_alive() for old in self.closing):
             await asyncio.sleep(0.01)
 
 

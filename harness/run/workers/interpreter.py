@@ -36,6 +36,7 @@ import msgspec
 from splitbrain.harness.core.generators.basic import EXHAUSTED, LOG, SLEEP, lift
 from splitbrain.harness.core.generators.core import PENDING, Context, Generator, Thread
 from splitbrain.harness.core.op import COMPLETIONS, FACT, FAIL, INFO, INVOKE, TIMED_OUT, Op
+from splitbrain.harness.core.util.clock import is_real
 from splitbrain.harness.run.workers.worker import HasLongOperations, Worker
 from splitbrain.harness.store.journal import Journal, NotJson
 
@@ -128,7 +129,7 @@ class Interpreter:
             stopping.add_done_callback(lambda _: self.wake.set())
         # Garbage collection pauses cause lag. Exclude the existing objects from collection, and collect less often.
         gc_thresholds = gc.get_threshold()
-        if tune_gc:
+        if tune_gc and is_real():
             gc.collect()
             gc.freeze()
         gc.set_threshold(50_000, 50, 1000)

@@ -2,7 +2,6 @@
 
 import asyncio
 import sys
-from types import SimpleNamespace
 
 import pytest
 
@@ -59,7 +58,6 @@ def test_a_step_that_is_late_or_stopped_has_ended_when_finish_returns(monkeypatc
 
     async def main():
         loop, stop, task = asyncio.get_running_loop(), asyncio.Event(), asyncio.ensure_future(step())
-        monkeypatch.setattr(deadlines, "time", SimpleNamespace(monotonic=loop.time))
         start = loop.time()
         loop.call_later(stop_s, stop.set)
         assert await deadlines.Deadline(10).finish(task, stop) is finished

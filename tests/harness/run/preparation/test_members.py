@@ -107,7 +107,7 @@ def wait(monkeypatch):
     clock.sleep = lambda _: setattr(clock, "now", clock.now + 1)
     monkeypatch.setenv(SLOWDOWN_VARIABLE, "1")
     for module in (startup, admission):
-        monkeypatch.setattr(module, "time", clock)
+        monkeypatch.setattr(module, "clock", clock)
 
     def await_project(inspect, target="", age_s=0, **options):
         clock.now = START + age_s

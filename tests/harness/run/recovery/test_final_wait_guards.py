@@ -25,7 +25,7 @@ def clock(monkeypatch):
         clock.now = round(clock.now + seconds, 6)
         clock.on_tick()
 
-    monkeypatch.setattr(final_wait, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    monkeypatch.setattr(final_wait, "clock", SimpleNamespace(monotonic=lambda: clock.now))
     monkeypatch.setattr(final_wait, "asyncio", SimpleNamespace(sleep=sleep, gather=asyncio.gather, wait_for=asyncio.wait_for))
     return clock
 

@@ -42,7 +42,7 @@ def test_a_new_worker_has_both_ops_before_it_and_time_for_the_nodes_to_become_re
     [([], "ok", "healed", None), (["n1 is paused", "n2 is cut off"], "fail", "failed", "n1 is paused; n2 is cut off")],
 )
 async def test_faults_are_lifted_once_and_only_the_second_op_waits_for_the_nodes(monkeypatch, left, type_, result, error):
-    monkeypatch.setattr(heal_worker, "time", SimpleNamespace(monotonic=lambda: 12.5))
+    monkeypatch.setattr(heal_worker, "clock", SimpleNamespace(monotonic=lambda: 12.5))
     evidence = {"healed": not left, "left": left, "tokens": {"4": {"exercised": True}}}
     worker = make_worker(dict(evidence), [{"node": "n2"}])
     healed = await worker.invoke(invoke(HEAL))

@@ -78,8 +78,9 @@ class World:
 def world(monkeypatch):
     world = World()
     monkeypatch.setenv(deadlines.SLOWDOWN_VARIABLE, "1")
-    for module in (waiting, deadlines):
-        monkeypatch.setattr(module, "time", world)
+    monkeypatch.setattr(waiting, "time", world)
+    monkeypatch.setattr(deadlines, "clock", world)
+    world.is_real = lambda: True
     monkeypatch.setattr(waiting, "read_listening_ports", lambda _, found: {"": (1,) if world.get_state(found[""]["Id"]).listens else ()})
     monkeypatch.setattr(waiting, "list_processes", lambda _, found: world.get_state(found["Id"]).processes, raising=False)
     monkeypatch.setattr(waiting, "quote_logs", lambda *_: ["last words"], raising=False)
