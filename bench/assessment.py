@@ -22,10 +22,12 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
 
-from assessment_cases import FAILURES, NAME, Case, list_misses, read_cases
+from assessment_cases import NAME, Case, list_misses, read_cases
 from assessment_probe import Probe, compare_figures
 from evidence_blocks import Row
 from validation import TOP, Validation, read_int_option, select_cases
+
+from splitbrain.harness.core.failures import list_failure_names
 
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
 ROW_FIELDS = ("service", "failure", "valid", "lost", "loss_s", "writes_down_s", "recovered_s")
@@ -63,7 +65,7 @@ class Observer:
         if self.folder is None:
             return
         for part in self.folder.glob("parts/*"):
-            if part in self._probed or not any(failure in part.name for failure in FAILURES):
+            if part in self._probed or not any(failure in part.name for failure in list_failure_names()):
                 continue
             if _read_phase(part) in LOAD_PHASES:
                 self._ensure_probe(part)

@@ -12,7 +12,8 @@ from evidence_blocks import Row
 from public_projects import read_projects
 
 NAME = "assessment"
-FAILURES = ("replica-restart", "primary-stop", "primary-kill", "primary-isolation", "power-cut")
+# A label says which rows apply, and which must be invalid. Of any other row, the measurement asks only for a verdict and its figures.
+LABELLED_FAILURES = ("replica-restart", "primary-stop", "primary-kill", "primary-isolation", "power-cut")
 
 
 class Label(msgspec.Struct, forbid_unknown_fields=True):
@@ -60,7 +61,7 @@ def list_misses(labels: Sequence[Label], rows: Sequence[Row]) -> Iterator[str]:
         yield f"services {found} instead of {expected}"
     for label in labels:
         own = {row["failure"]: row for row in rows if row["target"] == label.target}
-        for failure in FAILURES:
+        for failure in dict.fromkeys([*LABELLED_FAILURES, *own]):
             if miss := _judge_row(label, failure, own.get(failure)):
                 yield f"{label.target} {failure}: {miss}"
 
@@ -72,7 +73,7 @@ def _judge_row(label: Label, failure: str, row: Row | None) -> str:
         return "does not apply"
     if row["valid"] == "unknown":
         return "unknown"
-    if row["valid"] is False:
+    if row["valid"] is False and failure in LABELLED_FAILURES:
         return "" if failure in label.must + label.may else f"unexpected {', '.join(row['findings'])}"
     if failure in label.must:
         return "no finding"

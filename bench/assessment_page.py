@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from assessment_cases import FAILURES, NAME, read_cases
+from assessment_cases import NAME, read_cases
 from evidence_blocks import Row, format_range, format_source, format_table, read_rows
 
 COMMAND = f"./dev bench {NAME} --folder=FOLDER"
@@ -62,8 +62,9 @@ def format_assessed_examples() -> Iterator[str]:
     if not tried:
         return
     yield ""
-    outcomes = [(name, *(_count_outcomes(runs, failure) for failure in FAILURES)) for name, runs in tried.items()]
-    yield from format_table(" | ".join(["case", *FAILURES]), outcomes)
+    failures = dict.fromkeys(row["failure"] for runs in tried.values() for run in runs for row in run["rows"])
+    outcomes = [(name, *(_count_outcomes(runs, failure) for failure in failures)) for name, runs in tried.items()]
+    yield from format_table(" | ".join(["case", *failures]), outcomes)
     yield from format_source(COMMAND, NAME, [run for runs in tried.values() for run in runs])
 
 

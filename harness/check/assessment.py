@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from splitbrain.harness.check.assessed_row import NOT_PLAYED, judge_row
 from splitbrain.harness.check.remedies.fixes import list_open_risks
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.overload import describe_overload
 from splitbrain.harness.core.verdict import CUT_SHORT, SCHEMA_VERSION, Anomaly, Reason
@@ -102,11 +103,11 @@ def _has_row(part: Part, results: Results) -> bool:
 
 def _list_risks(folder: Path, part: Part, results: Results) -> list[Fix]:
     """Return the settings by which a failure can lose writes, unless they are among its fixes already."""
-    run = locate_part(folder, part.folder)
-    if run is None or part.failure == EPISODES:
+    run, failure = locate_part(folder, part.folder), find_failure(part.failure)
+    if run is None or failure is None:
         return []
     named = {fix.action for fix in results.fixes}
-    return [risk for risk in list_open_risks(run, part.failure) if risk.action not in named]
+    return [risk for risk in list_open_risks(run, failure) if risk.action not in named]
 
 
 def _list_aftermaths(record: AssessmentRecord, rows: Sequence[AssessedRow]) -> list[str]:

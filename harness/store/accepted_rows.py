@@ -17,7 +17,8 @@ import msgspec
 
 from splitbrain.harness.core.durations import parse_seconds
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.store.assessment import ALL_FAILURES, EPISODES, Acceptance
+from splitbrain.harness.core.failures import list_failure_names
+from splitbrain.harness.store.assessment import EPISODES, Acceptance
 from splitbrain.harness.store.toml_file import load_toml
 
 LOST_WRITE = "lost-write"
@@ -44,7 +45,7 @@ def name_finding(type_: str, failure: str, service: str) -> str:
 def is_row_name(name: str) -> bool:
     """Return whether a name is that of an assessment's finding, and not of a recording's."""
     match = _ROW_NAME.fullmatch(name)
-    return match is not None and match["failure"] in (*ALL_FAILURES, EPISODES)
+    return match is not None and match["failure"] in (*list_failure_names(), EPISODES)
 
 
 def read_accept_file(path: str, hint: str) -> dict[str, Any]:
@@ -72,7 +73,7 @@ def load_accepted_rows(path: str) -> dict[str, Acceptance]:
         if is_row_name(name):
             accepted[name] = _read_line(f'{path}: "{name}"', name.partition(": ")[0], value)
         elif _SERVICE_AT_END.search(name) or not _RECORDED_NAME.fullmatch(name):
-            hint = f'a name is "TYPE: FAILURE in SERVICE", as a verdict prints it; the failures are {", ".join(ALL_FAILURES)}'
+            hint = f'a name is "TYPE: FAILURE in SERVICE", as a verdict prints it; the failures are {", ".join(list_failure_names())}'
             raise UsageError(f'{path}: "{name}" is not the name of a finding', way_out=hint)
     return accepted
 

@@ -36,7 +36,7 @@ class RowFinding(msgspec.Struct, omit_defaults=True):
 class AssessedRow(msgspec.Struct):
     """What one failure cost one service.
 
-    failure        replica-restart, primary-stop, primary-kill, primary-isolation, controller-kill or power-cut
+    failure        its name, such as primary-kill
     valid          true, false or "unknown"; true also if all its findings are accepted, or are a cache's losses
     lost           how many acknowledged writes were lost; null if that is not known
     writes_down_s  the longest time in which no write succeeded; null if that was not measured

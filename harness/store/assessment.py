@@ -20,15 +20,6 @@ from splitbrain.harness.store.files import is_regular_file, list_regular_files, 
 ASSESSMENT_FILE, PARTS_FOLDER = "assessment.json", "parts"
 OWN_FILES = ("results.json", "report.md", "report.html", "error.txt")  # those of a part say nothing about the whole
 FORMAT_VERSION = 1
-FAILURES = REPLICA_RESTART, PRIMARY_STOP, PRIMARY_KILL, PRIMARY_ISOLATION, POWER_CUT = (
-    "replica-restart",
-    "primary-stop",
-    "primary-kill",
-    "primary-isolation",
-    "power-cut",
-)
-CONTROLLER_KILL = "controller-kill"  # only where a survey names a controller
-ALL_FAILURES = (*FAILURES[:-1], CONTROLLER_KILL, POWER_CUT)
 EPISODES = "episodes"  # in place of a failure: the part that plays the default episodes after the rows
 
 

@@ -10,6 +10,7 @@ import typer
 import splitbrain
 from splitbrain.harness.cli import help_page
 from splitbrain.harness.cli.app import app
+from splitbrain.harness.core.failures import FAILURES
 from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.harness.core.registry import find, list_registered
 from tools import reference
@@ -39,6 +40,12 @@ def is_described(line, description):
 @pytest.mark.parametrize("page", reference.PAGES)
 def test_committed_page_is_current(page):
     assert (reference.FOLDER / page).read_text() == reference.format_page(page), f"stale; run {reference.COMMAND}"
+
+
+def test_the_guide_has_every_declared_failure():
+    guide = reference.GUIDE.read_text()
+    assert guide == reference.format_guide(), f"stale; run {reference.COMMAND}"
+    assert [failure.name for failure in FAILURES if f"| `{failure.name}` |" not in guide] == []
 
 
 @pytest.mark.parametrize("kind", ["checkers", "faults", "targets", "workloads"])

@@ -17,9 +17,9 @@ from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES, E
 from splitbrain.harness.check.losses.write_fates import Write, find_fates, take_sample
 from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES, TORN_FILE, select_repairs
 from splitbrain.harness.check.timeline.causes import read_run_faults
+from splitbrain.harness.core.failures.declaration import Expectation, Failure
 from splitbrain.harness.core.fixes import RISKS_EVENT, Fix, FoundRisk, Mechanism, RecordedRisks
 from splitbrain.harness.core.op import OK, Op
-from splitbrain.harness.store.assessment import POWER_CUT, PRIMARY_ISOLATION, PRIMARY_KILL, REPLICA_RESTART
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.results import Results
 
@@ -27,13 +27,6 @@ MIN_EXPLAINED_SHARE = 0.5  # of the symptoms, by all named risks together; it mu
 # These anomalies are not about data.
 AVAILABILITY_TYPES = frozenset({"outage-too-long", "latency-too-high", "majority-outage", "not-recovered", "unexpected-exit"})
 GENERAL_CASES = {"power-cut": "crash", "lone-primary": "failover", "replica-read": "stale-read"}  # of these special mechanisms
-# Besides these, "failover" applies wherever a replica takes over.
-MECHANISMS_BY_FAILURE = {
-    REPLICA_RESTART: ("replica-crash",),
-    PRIMARY_KILL: ("replica-crash",),
-    PRIMARY_ISOLATION: ("partition",),
-    POWER_CUT: ("crash", "power-cut"),
-}
 COMPANIONS = {"crash": ("crash", "power-cut"), "power-cut": ("crash", "power-cut"), TORN_FILE: ("power-cut",)}
 Events = Sequence[Mapping[str, Any]]
 Symptom = TypeVar("Symptom")
@@ -66,7 +59,7 @@ def select_fixes(case: Case, results: Results) -> list[Fix]:
     return [*fixes, *repairs, *(fix for fix in preventions if fix not in fixes)]
 
 
-def list_open_risks(run: Path, failure: str) -> list[Fix]:
+def list_open_risks(run: Path, failure: Failure) -> list[Fix]:
     """Return the risks that this run recorded, and that could lose writes in its failure, whether or not they did."""
     events = read_events(run / "events.jsonl")
     try:
@@ -76,11 +69,11 @@ def list_open_risks(run: Path, failure: str) -> list[Fix]:
     terms = [set(event.get("primaries", ())) for event in events if event["event"] == "primary-changed"]
     terms = [primaries for primaries in terms if primaries]
     has_failed_over = any(primaries - terms[0] for primaries in terms)
-    mechanisms = set(MECHANISMS_BY_FAILURE.get(failure, ()))
-    if has_failed_over or (failure == POWER_CUT and recorded.fails_over):  # any node may be the first to return
+    mechanisms = set(failure.loses_by)
+    if has_failed_over or (failure.expects is Expectation.RETURN and recorded.fails_over):  # any node may be the first to return
         mechanisms.add("failover")
-    elif failure == PRIMARY_KILL and (terms or len(_list_serving(events)) == 1):  # otherwise the node catches up from the others
-        mechanisms.add("crash")
+    elif terms or len(_list_serving(events)) == 1:  # otherwise the node catches up from the others
+        mechanisms.update(failure.loses_unreplaced_by)
     return _list_risks(events, mechanisms)
 
 

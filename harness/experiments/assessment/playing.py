@@ -18,6 +18,9 @@ from splitbrain.harness.check.assessment import judge_assessment
 from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, SplitbrainError, UsageError, summarize_error
+from splitbrain.harness.core.failures import FAILURES, find_failure
+from splitbrain.harness.core.failures.declaration import Failure
+from splitbrain.harness.core.failures.layout import Layout
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.hangup import defer_hangup
@@ -32,7 +35,6 @@ from splitbrain.harness.experiments.single_run import CRASH_FILE, ERROR_FILE, Hi
 from splitbrain.harness.report.assessment.folder import finish_folder, share_part_files
 from splitbrain.harness.report.assessment.rows import format_progress, get_assessed
 from splitbrain.harness.report.failures import isolate_failure
-from splitbrain.harness.run.planning.failures import Layout, design_failure
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.decision import Decision
@@ -40,9 +42,7 @@ from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.selection import UNTOUCHED
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import (
-    ALL_FAILURES,
     EPISODES,
-    FAILURES,
     PARTS_FOLDER,
     AssessedService,
     AssessmentRecord,
@@ -88,8 +88,7 @@ class Assessment:
                 self._list_untestable_rows(service, error)
                 continue
             self._record.services.append(service.describe())
-            failures = ALL_FAILURES if service.system is not None and service.system.controller else FAILURES
-            self._record.parts += [_list_row(service, set_up_row(decision, failure)) for failure in failures]
+            self._record.parts += [_list_row(service, failure, decision) for failure in FAILURES]
             obtain_consent(decision)
             self._admitted[service.name] = decision
         if not self._admitted:
@@ -100,9 +99,10 @@ class Assessment:
             raise error
         nodes = service.system.serving
         self._record.services.append(AssessedService(service.name, service.system.title, nodes, service.cache))
+        layout = Layout(nodes, primaries=1, fails_over=False, failover_s=0.0)  # it only chooses the rows' words
         for failure in FAILURES:
-            says = design_failure(failure, Layout(nodes, 1, False, 0.0), defaults.RATE).says
-            self._record.parts.append(Part(service.name, failure, says, not_played=_summarize(error), is_missing=True))
+            says = failure.describe(layout)
+            self._record.parts.append(Part(service.name, failure.name, says, not_played=_summarize(error), is_missing=True))
 
     def play(self) -> RunEnd:
         """Play the rows, and then the episodes if those are due. Ctrl-C gives a verdict on the rows so far."""
@@ -144,8 +144,10 @@ class Assessment:
 
     def _play_row(self, part: Part) -> None:
         service, decision = self._prepare_service(part.service)
-        setup = set_up_row(decision, part.failure)
-        if omission := explain_omission(setup):  # a running system may have got data meanwhile
+        failure = find_failure(part.failure)
+        assert failure is not None
+        setup = set_up_row(decision, failure)
+        if omission := explain_omission(failure, setup):  # a running system may have got data meanwhile
             part.not_played, part.is_missing = omission, False
             return
         primaries = list_fixed_primaries(service)
@@ -301,9 +303,11 @@ def _decide_when_healthy(service: Service) -> Decision:
     return service.decide()
 
 
-def _list_row(service: Service, setup: Setup) -> Part:
-    omission = explain_omission(setup)
-    return Part(service.name, setup.plan.failure, setup.design_failure().says, not_played=omission or NOT_REACHED, is_missing=not omission)
+def _list_row(service: Service, failure: Failure, decision: Decision) -> Part:
+    """Return the part of a failure before it is played: either with the reason for leaving it out, or as missing."""
+    setup = set_up_row(decision, failure)
+    omission = explain_omission(failure, setup)
+    return Part(service.name, failure.name, setup.design_failure().says, not_played=omission or NOT_REACHED, is_missing=not omission)
 
 
 def _find_damage(results: Results, setup: Setup) -> str:

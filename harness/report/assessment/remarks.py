@@ -12,6 +12,8 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost, measure_longest_outage
 from splitbrain.harness.check.assessment import lacks_only_time
+from splitbrain.harness.core.failures import get_expectation
+from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED
 from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.util.node_labels import label_nodes
@@ -35,14 +37,13 @@ from splitbrain.harness.report.summary import COPY_LABEL, NEXT_STEP_LABEL, SHOWN
 from splitbrain.harness.report.violations import describe_types, find_losing_fault, rank_violations
 from splitbrain.harness.store.accepted_rows import LOST_WRITE, OUTAGE_TYPES
 from splitbrain.harness.store.assessed_rows import AssessedRow, RowFinding
-from splitbrain.harness.store.assessment import EPISODES, PRIMARY_ISOLATION, PRIMARY_KILL, PRIMARY_STOP
+from splitbrain.harness.store.assessment import EPISODES
 from splitbrain.harness.store.results import Results
 
 ACCEPT_LABEL = "to accept"
 ACCEPT_HINT = "# put these lines into a file and add --accept FILE; a bound is optional"
 BOUND_FACTOR = 2  # a suggested bound leaves room for the differences between runs
 MIN_BOUND_S = 2
-PRIMARY_FAILURES = (PRIMARY_STOP, PRIMARY_KILL, PRIMARY_ISOLATION)
 
 
 def describe_findings(results: Results) -> Iterator[Part]:
@@ -211,7 +212,7 @@ def _describe_takeovers(results: Results) -> list[str]:
             by_design.pop(row.service, None)
 
     def describe(row: AssessedRow, own: Results) -> list[str]:
-        is_explained = row.service in by_design and row.failure in PRIMARY_FAILURES
+        is_explained = row.service in by_design and get_expectation(row.failure) is Expectation.TAKEOVER
         return [] if is_explained else [_describe_missed_takeover(row, own)]
 
     return [*(f"nothing takes over in {name}: {why}" for name, why in by_design.items()), *_collect(results, describe)]
@@ -222,7 +223,7 @@ def _describe_missed_takeover(row: AssessedRow, own: Results) -> str:
     if cost is None or row.fault_s is None or own.cut_short:
         return ""
     absence = f"in the {format_seconds(row.fault_s)} that it was away"
-    if row.failure in PRIMARY_FAILURES and cost.primaries and not row.new_primary:
+    if get_expectation(row.failure) is Expectation.TAKEOVER and cost.primaries and not row.new_primary:
         return f"no other node was seen to take over {absence}"
     if not waits_for_node(row):
         return ""

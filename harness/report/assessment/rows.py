@@ -12,13 +12,15 @@ from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost,
 from splitbrain.harness.check.assessment import lacks_only_time
 from splitbrain.harness.check.losses.write_account import may_hide_loss
 from splitbrain.harness.core.durations import format_upper_bound
+from splitbrain.harness.core.failures import get_expectation, list_failure_names
+from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.fault_costs import LOSS_UNPROMISED
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.fault_costs import COLUMN_GAP, MAX_UNSTATED_PRECISION_S, NOTHING, describe_accepted_loss
 from splitbrain.harness.report.summary import describe_headline
 from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
-from splitbrain.harness.store.assessment import ALL_FAILURES, EPISODES, POWER_CUT, AssessedService, Part
+from splitbrain.harness.store.assessment import EPISODES, AssessedService, Part
 from splitbrain.harness.store.results import Results
 
 HEADING = ("failure", "writes down", "lost writes", "recovered", "verdict")
@@ -98,11 +100,12 @@ def _join_figures(figures: Sequence[str]) -> str:
 
 
 def list_table_rows(results: Results, service: AssessedService) -> Iterator[TableRow]:
-    """Yield the lines of one service, in the fixed order of the failures."""
+    """Yield the lines of one service, in the order of the declared failures. Those of a later release follow."""
     played = {row.failure: row for row in results.assessment if row.service == service.name}
     absent = {part.failure: part for part in get_assessed(results).not_played if part.service == service.name}
     reason_above = ""
-    for failure in ALL_FAILURES:
+    absent.pop(EPISODES, None)
+    for failure in dict.fromkeys([*list_failure_names(), *played, *absent]):
         if row := played.get(failure):
             cells = [escape_line(cell) for cell in _list_cells(row, results.parts[row.part])]
             yield TableRow(escape_line(row.says), cells, choose_style(row))
@@ -160,8 +163,8 @@ def _list_cells(row: AssessedRow, own: Results) -> list[str]:
 
 
 def waits_for_node(row: AssessedRow) -> bool:
-    """Return whether a row's downtime is only as long as the run kept a node away. Without power, that goes without saying."""
-    return row.down_until_healed and row.failure not in (POWER_CUT, EPISODES)
+    """Return whether a row's downtime is only as long as the run kept a node away. If all are away, that goes without saying."""
+    return row.down_until_healed and get_expectation(row.failure) in (Expectation.NO_OUTAGE, Expectation.TAKEOVER)
 
 
 def _format_downtime(row: AssessedRow, own: Results) -> str:

@@ -14,6 +14,9 @@ from splitbrain.harness.check.losses.accepted_loss import WORKLOAD_HINT, CountsL
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.behind import PROBE_KEY
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.failures import find_failure, list_failure_names
+from splitbrain.harness.core.failures.declaration import Design
+from splitbrain.harness.core.failures.layout import Layout
 from splitbrain.harness.core.hazards import Hazards, assume_worst
 from splitbrain.harness.core.node_roles import expects_controllers
 from splitbrain.harness.core.options import read_options
@@ -37,7 +40,6 @@ from splitbrain.harness.run.planning.default_load import (
     may_add_removes,
     settle_load_style,
 )
-from splitbrain.harness.run.planning.failures import Failure, Layout, design_failure
 from splitbrain.harness.run.planning.operator_faults import find_reservations, list_hooks, restrict_mechanisms
 from splitbrain.harness.run.planning.steps import read_steps
 from splitbrain.harness.run.planning.tracing import explain_default_without_places, explain_untraced
@@ -143,9 +145,14 @@ class Setup(NamedTuple):
             admission.controller,
         )
 
-    def design_failure(self) -> Failure:
-        """Return the plan's `failure`, as this system has it."""
-        return design_failure(self.plan.failure, self.describe_layout(), self.plan.rate)
+    def design_failure(self) -> Design:
+        """Return the plan's `failure`, as this system has it. Raise UsageError if there is none of that name."""
+        failure = find_failure(self.plan.failure)
+        if failure is None:
+            raise UsageError(
+                f"the plan has the unknown failure {self.plan.failure!r}", way_out=f"available: {', '.join(list_failure_names())}"
+            )
+        return failure.design(self.describe_layout(), self.plan.rate)
 
     def schedule(self, nodes: Sequence[str], **known: Any) -> Any:
         """Return the driver of the plan's faults for these nodes. Raise UsageError for an impossible fault.
@@ -168,8 +175,8 @@ class Setup(NamedTuple):
             round_limit_s=plan.round_limit if plan.is_measured_in_episodes and not self.target.fixed_load else 0.0,
         )
         if plan.failure and plan.has_only_default_faults:
-            failure = self.design_failure()
-            request = request._replace(episode={"name": plan.failure, "says": failure.says, "line": [failure.line]})
+            design = self.design_failure()
+            request = request._replace(episode={"name": plan.failure, "says": design.says, "line": design.lines})
         elif not plan.schedule:
             lines, nemesis = self.target.draw_faults(plan, nodes)  # the target samples some faults itself, and leaves the rest
             request = request._replace(lines=lines, nemesis=nemesis)

@@ -8,6 +8,7 @@ from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.check.known.known_findings import match_known_finding
 from splitbrain.harness.check.remedies.fixes import list_open_risks
+from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.report.advice import advise_on_violation
@@ -353,7 +354,7 @@ def test_open_risks_are_those_that_the_failure_can_trigger(run, failure, has_fai
     if has_failed_over:
         run.add_failover()
     run._write()
-    assert [fix.mechanism for fix in list_open_risks(run.folder, failure)] == named
+    assert [fix.mechanism for fix in list_open_risks(run.folder, find_failure(failure))] == named
 
 
 TORN_AOF = "# Bad file format reading the append only file appendonly.aof.1.incr.aof: make a backup of your AOF file"

@@ -9,7 +9,7 @@ from splitbrain.harness.core.fixes import FoundRisk, RecordedRisks, Risk, Unsync
 from splitbrain.harness.report.assessment.headline import write_headline
 from splitbrain.harness.report.assessment.rows import list_table_cells
 from splitbrain.harness.report.summary import describe_headline
-from splitbrain.harness.store.assessment import POWER_CUT, AssessedService, AssessmentRecord, Part
+from splitbrain.harness.store.assessment import AssessedService, AssessmentRecord, Part
 from splitbrain.workloads.final_polls import FROM_START
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun, isolate
 
@@ -69,7 +69,7 @@ def test_the_row_and_the_headlines_show_the_loss(tmp_path):
     part = check(simulate((15, 20)), tmp_path)
     lost = str(part.at_end[0].on_no_node)
     assert lost in describe_headline(part)[1]
-    record = AssessmentRecord([AssessedService("kafka", "Kafka", 3)], [Part("kafka", POWER_CUT, "all nodes lose power", "run")])
+    record = AssessmentRecord([AssessedService("kafka", "Kafka", 3)], [Part("kafka", "power-cut", "all nodes lose power", "run")])
     results = judge_assessment(tmp_path, record, {"run": part})
     assert results.valid is True
     assert UNSYNCED.says in write_headline(results)

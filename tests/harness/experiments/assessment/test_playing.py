@@ -18,6 +18,7 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.core import defaults, fault_gate, registry
 from splitbrain.harness.core.aliases import list_node_aliases
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.failures import list_failure_names
 from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Reason, join_reasons
@@ -107,7 +108,9 @@ def read_results():
 
 
 def read_omissions():
-    return {part["failure"]: part["not_played"] for part in read_results()["assessed"]["not_played"]}
+    """Leave out the one failure that never applies to this project."""
+    parts = read_results()["assessed"]["not_played"]
+    return {part["failure"]: part["not_played"] for part in parts if part["failure"] != "controller-kill"}
 
 
 @pytest.mark.parametrize(
@@ -131,6 +134,17 @@ def test_what_each_command_plays(project, words, played):
     assert main(["run", *words]) == 0
     assert list_played(project) == played
     assert len([path for path in Path("store").iterdir() if not path.is_symlink()]) == 1
+
+
+@pytest.mark.parametrize("words", [COPY, RUNNING, [*COPY, "--nemesis", "assess,-stop"], [*COPY, "--stop-on-anomaly"]])
+def test_each_declared_failure_is_either_played_or_listed(project, capsys, words):
+    project.outcomes = {"primary-kill": LOSS}
+    main(["run", *words])
+    parts = [*read_results()["assessment"], *read_results()["assessed"]["not_played"]]
+    rows = [part for part in parts if part["failure"] != "episodes"]
+    assert sorted(row["failure"] for row in rows) == sorted(list_failure_names())
+    printed = capsys.readouterr().out
+    assert all(row["says"] in printed for row in rows)
 
 
 def test_each_row_has_one_fault_and_a_load_that_counts_losses(project):
@@ -440,7 +454,7 @@ def test_the_nodes_of_a_client_program_are_those_with_its_port(project, monkeypa
     monkeypatch.setattr(facts, "survey_database", lambda plan: None)
     Path("client").touch(0o755)
     assert main(["run", "--client", "client", "-o", "port=2379", "--workload", "set", *COPY, *ALONE]) == 0
-    assert [setup.design_failure().fault for setup in project.setups] == ["stop", "kill", "clients", "power"]
+    assert [setup.design_failure().faults for setup in project.setups] == [["stop"], ["kill"], ["clients"], ["power"]]
 
 
 def test_a_broken_neighbour_ends_the_run_on_a_running_project(project):

@@ -6,10 +6,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from splitbrain.harness.core.failures import FAILURES
 from splitbrain.harness.core.node_roles import Topology
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.admission import Admission
-from splitbrain.harness.store.assessment import FAILURES
 from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.stop import Stop
 
@@ -35,7 +35,7 @@ def set_up_failure(failure, target, roles, fails_over=True, **fields):
     ],
 )
 def test_each_layout(target, roles, fails_over, has_replica, awaits_primary, has_takeover):
-    for failure in FAILURES:
+    for failure in ("replica-restart", "primary-stop", "primary-kill", "primary-isolation", "power-cut"):
         setup = set_up_failure(failure, target, roles, fails_over)
         (line,) = setup.schedule([f"n{number + 1}" for number in range(len(roles))]).lines
         assert bool(setup.design_failure().inapplicable) == (failure == "replica-restart" and not has_replica)
@@ -45,7 +45,7 @@ def test_each_layout(target, roles, fails_over, has_replica, awaits_primary, has
 
 @pytest.mark.parametrize(("via", "fault"), [("", "clients"), ("proxy", "partition")])
 def test_one_server_is_isolated_from_whoever_uses_it(via, fault):
-    assert set_up_failure("primary-isolation", "redis", ["primary"], via=via).design_failure().fault == fault
+    assert set_up_failure("primary-isolation", "redis", ["primary"], via=via).design_failure().faults == [fault]
 
 
 @pytest.mark.parametrize(("force", "is_running", "result"), [(True, False, "injected"), (True, True, "failed"), (False, False, "failed")])
@@ -61,9 +61,23 @@ def test_a_forced_stop_is_that_of_docker(force, is_running, result):
 def test_storage_nodes_behind_one_gateway_count():
     setup = set_up_failure("primary-isolation", "s3", ["gateway"])
     setup.plan.admission = Admission(roles=("gateway",), topology=Topology(4, 1, False))
-    assert (setup.describe_layout().data_nodes, setup.design_failure().fault) == (4, "partition")
+    assert (setup.describe_layout().data_nodes, setup.design_failure().faults) == (4, ["partition"])
 
 
 def test_a_slow_system_gets_the_time_to_fail_over():
     setup = set_up_failure("primary-kill", "redis", ["primary", "replica"], target_options={"T": 60})
-    assert setup.design_failure().line["for"] > 2 * 60
+    assert setup.design_failure().lines[0]["for"] > 2 * 60
+
+
+@pytest.mark.parametrize("failure", FAILURES, ids=lambda failure: failure.name)
+@pytest.mark.parametrize("roles", [["primary"], ["primary", "replica"], ["primary", "replica"] * 3, ["primary"] * 3])
+def test_every_declaration_gives_a_schedule_and_words(failure, roles):
+    setup = set_up_failure(failure.name, "redis", roles)
+    lines = setup.schedule([f"n{number + 1}" for number in range(len(roles))]).lines
+    assert [line.fault for line in lines] == [line["fault"] for line in setup.design_failure().lines]
+    assert "{" not in setup.design_failure().says
+
+
+def test_no_two_failures_share_a_name_or_their_words():
+    layout = set_up_failure("power-cut", "redis", ["primary", "replica"]).describe_layout()
+    assert len({failure.name for failure in FAILURES}) == len({failure.describe(layout) for failure in FAILURES}) == len(FAILURES)

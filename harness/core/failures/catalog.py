@@ -1,0 +1,103 @@
+"""The declaration of each failure, in the order in which an assessment plays and shows them. `Failure` explains the fields."""
+
+from __future__ import annotations
+
+from splitbrain.harness.core.failures.declaration import Expectation, Failure
+from splitbrain.harness.core.failures.steps import (
+    ABSENCE_S,
+    RESTART_S,
+    choose_isolation,
+    explain_no_controller,
+    explain_no_replica,
+    hit_controller,
+    hit_primary,
+    hit_replica,
+)
+
+FAILURES = (
+    Failure(
+        name="replica-restart",
+        says="a replica restarts",
+        manual="A replica is stopped as by `docker stop`, and started again.",
+        steps=lambda layout: [hit_replica(layout, RESTART_S, "stop", force=True)],
+        needs=(explain_no_replica,),
+        copy_only="",
+        expects=Expectation.NO_OUTAGE,
+        loses_by=("replica-crash",),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
+        name="primary-stop",
+        says="{primary} is stopped",
+        manual="The primary is stopped in the same way, and killed after its `stop_grace_period`.",
+        steps=lambda layout: [hit_primary(layout, RESTART_S, "stop", force=True)],
+        needs=(),
+        copy_only="",
+        expects=Expectation.TAKEOVER,
+        loses_by=(),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
+        name="primary-kill",
+        says="{primary} is killed",
+        manual="The primary gets SIGKILL.",
+        steps=lambda layout: [hit_primary(layout, RESTART_S, "kill")],
+        needs=(),
+        copy_only="",
+        expects=Expectation.TAKEOVER,
+        loses_by=("replica-crash",),
+        loses_unreplaced_by=("crash",),
+    ),
+    Failure(
+        name="primary-isolation",
+        says="{primary} is isolated",
+        manual=(
+            "The primary is cut off from the other containers, while the clients still reach it. "
+            "A single server is cut off from its clients."
+        ),
+        steps=lambda layout: [hit_primary(layout, ABSENCE_S, choose_isolation(layout))],
+        needs=(),
+        copy_only="",
+        expects=Expectation.TAKEOVER,
+        loses_by=("partition",),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
+        name="controller-kill",
+        says="the active controller is killed",
+        manual="The active controller gets SIGKILL, unless it is the primary. Only [Kafka](../systems/kafka.md#faults) names one.",
+        steps=lambda layout: [hit_controller(layout, "kill")],
+        needs=(explain_no_controller,),
+        copy_only="",
+        expects=Expectation.NO_OUTAGE,
+        loses_by=(),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
+        name="power-cut",
+        says="{all_lose} power",
+        manual="All nodes are killed at once, and their disks drop what was not synced.",
+        steps=lambda layout: [{"fault": "power", "target": "all", "for": RESTART_S}],
+        needs=(),
+        copy_only="only a copy has disks that can lose power: --compose FILE",
+        expects=Expectation.RETURN,
+        loses_by=("crash", "power-cut"),
+        loses_unreplaced_by=(),
+    ),
+)
+
+
+def list_failure_names() -> list[str]:
+    """Return the names of all failures, in their order."""
+    return [failure.name for failure in FAILURES]
+
+
+def find_failure(name: str) -> Failure | None:
+    """Return the failure of this name, or None. A stored name may be that of the episodes, or come from a later release."""
+    return next((failure for failure in FAILURES if failure.name == name), None)
+
+
+def get_expectation(name: str) -> Expectation | None:
+    """Return what the failure of this name expects, or None if there is no such failure."""
+    failure = find_failure(name)
+    return failure.expects if failure is not None else None

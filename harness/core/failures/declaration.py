@@ -1,0 +1,91 @@
+"""How a failure is declared, and how its declaration becomes the lines of a schedule for one system."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Any, NamedTuple
+
+from splitbrain.harness.core.failures.layout import Layout
+from splitbrain.harness.core.fixes import Mechanism
+
+OPENING_REQUESTS, MIN_OPENING_S = 80, 1.0  # before the failure, so that it has writes to lose
+Step = Mapping[str, Any]  # a line of a schedule with a `fault`, and a `for` in seconds
+Need = Callable[[Layout], str]  # returns why a system cannot have the failure, or ""
+
+
+class Expectation(Enum):
+    """What a sound system does in a failure."""
+
+    NO_OUTAGE = auto()  # it goes on serving
+    TAKEOVER = auto()  # another node replaces the primary, if the system fails over at all
+    RETURN = auto()  # no node is left to serve, and all come back
+
+
+class Design(NamedTuple):
+    """One failure of one system. `inapplicable` says why that system cannot have it."""
+
+    says: str
+    lines: Sequence[Step]
+    inapplicable: str
+
+    @property
+    def faults(self) -> list[str]:
+        """The kinds of fault that it injects, each once."""
+        return list(dict.fromkeys(line["fault"] for line in self.lines))
+
+    @property
+    def longest_s(self) -> float:
+        """The most seconds that its lines may take, without the time to inject and heal them."""
+        return float(sum(line.get("at", 0.0) + line.get("for", 0.0) for line in self.lines))
+
+
+@dataclass(frozen=True, kw_only=True)
+class Failure:
+    """One row of the assessment. No field has a default, so that none can be forgotten.
+
+    name       stored in plans, results and accept files, so it never changes
+    says       the row's words, as a clause; `{primary}` and `{all_lose}` are filled in to suit the system
+    manual     its entry in the manual's table, in Markdown
+    steps      what it does. Each step begins when the one before has ended, unless it has a `when` of its own
+    needs      when it applies
+    copy_only  why it is never played on a running project, or "". The fault gate still decides about the others
+    expects    what a sound system does
+    loses_by   the mechanisms of the settings that put its writes at risk. "failover" applies wherever a replica takes over
+    loses_unreplaced_by  further mechanisms, which apply only if the failed node stays the primary
+    """
+
+    name: str
+    says: str
+    manual: str
+    steps: Callable[[Layout], Sequence[Step]]
+    needs: tuple[Need, ...]
+    copy_only: str
+    expects: Expectation
+    loses_by: tuple[Mechanism, ...]
+    loses_unreplaced_by: tuple[Mechanism, ...]
+
+    def describe(self, layout: Layout) -> str:
+        """Return the failure as a clause that suits the system."""
+        all_lose = "the server loses" if layout.data_nodes == 1 else "all nodes lose"
+        return self.says.format(primary=layout.name_primary(), all_lose=all_lose)
+
+    def design(self, layout: Layout, rate: float) -> Design:
+        """Return the failure as this system has it, under a load of `rate` requests a second."""
+        opening_s = max(MIN_OPENING_S, OPENING_REQUESTS / rate)
+        unmet = filter(None, (need(layout) for need in self.needs))
+        return Design(self.describe(layout), _chain_steps(self.steps(layout), opening_s), next(unmet, ""))
+
+
+def _chain_steps(steps: Sequence[Step], opening_s: float) -> list[Step]:
+    """Return the steps as lines that follow each other. Each gets a name by which the next refers to it."""
+    start: Step = {"at": opening_s}
+    lines: list[Step] = []
+    for number, step in enumerate(steps, 1):
+        line = {**start, **step}
+        if len(steps) > 1:
+            line.setdefault("name", f"step{number}")
+            start = {"when": f"{line['name']} ends"}
+        lines.append(line)
+    return lines

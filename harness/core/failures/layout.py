@@ -1,0 +1,45 @@
+"""What a failure has to know about a system, in order to fit it."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class Layout(NamedTuple):
+    """What decides the form of a system's failures.
+
+    primaries   how many of its data nodes are primary; 0 if it has no leader, or its target cannot name one
+    fails_over  something should replace a failed primary
+    has_front   the load goes through another container: an application or a proxy
+    without_data  the containers that a selector would take for replicas, although they store nothing
+    controller  the container that chooses the primaries, if it is none itself
+    """
+
+    data_nodes: int
+    primaries: int
+    fails_over: bool
+    failover_s: float
+    has_front: bool = False
+    without_data: tuple[str, ...] = ()
+    controller: str = ""
+
+    @property
+    def has_replicas(self) -> bool:
+        """Whether some of its nodes follow a primary."""
+        return 0 < self.primaries < self.data_nodes
+
+    def explain_no_takeover(self) -> str:
+        """Return why nothing takes over from a node that fails, or "" if something should."""
+        if self.data_nodes == 1:
+            return "it has only one node"
+        if self.primaries and not self.has_replicas:
+            return "its primaries have no replicas"
+        if self.primaries and not self.fails_over:
+            return "no automatic failover was found"
+        return ""
+
+    def name_primary(self) -> str:
+        """Return the words for the node that a failure of the primary hits."""
+        if self.data_nodes == 1:
+            return "the server"
+        return {0: "a node", 1: "the primary"}.get(self.primaries, "a shard's primary")

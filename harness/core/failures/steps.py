@@ -1,0 +1,53 @@
+"""The steps and conditions of which failures are composed. Each adapts to a system's layout."""
+
+from __future__ import annotations
+
+from splitbrain.harness.core.failures.declaration import Step
+from splitbrain.harness.core.failures.layout import Layout
+
+RESTART_S = 1.0  # how long a node stays down if no takeover is awaited
+ABSENCE_S = 5.0  # longer than a request may wait, so that clients notice it
+TAKEOVER_T, TAKEOVER_MARGIN_S = 3.0, 10.0  # together, the longest wait for a new primary
+UNSEEN_TAKEOVER_T = 2.0  # the wait if the target cannot name a primary
+AFTER_TAKEOVER = "5s or served"
+
+
+def hit_primary(layout: Layout, least_s: float, fault: str, **options: object) -> Step:
+    """Return the step that keeps the primary away until another node has had the time to take over. If none can, it lasts `least_s`."""
+    step = {"fault": fault, **options, "target": "primary" if layout.has_replicas else "primary-or-one"}
+    if layout.explain_no_takeover():
+        return {**step, "for": least_s}
+    if not layout.primaries:
+        return {**step, "for": ABSENCE_S + UNSEEN_TAKEOVER_T * layout.failover_s}
+    longest_s = TAKEOVER_T * layout.failover_s + TAKEOVER_MARGIN_S
+    return {**step, "for": longest_s, "until": "primary-changed", "linger": AFTER_TAKEOVER}
+
+
+def hit_replica(layout: Layout, seconds: float, fault: str, **options: object) -> Step:
+    """Return the step that keeps one replica away."""
+    target = f"one of others of primary and {' and '.join(layout.without_data)}" if layout.without_data else "one-replica"
+    return {"fault": fault, **options, "target": target, "for": seconds}
+
+
+def hit_controller(layout: Layout, fault: str) -> Step:
+    """Return the step that keeps the active controller away until another has had the time to take over."""
+    return {"fault": fault, "target": layout.controller or "primary-or-one", "for": ABSENCE_S + layout.failover_s}
+
+
+def choose_isolation(layout: Layout) -> str:
+    """Return the fault that isolates a node. A server without peers can be cut off only from those who use it."""
+    return "clients" if layout.data_nodes == 1 and not layout.has_front else "partition"
+
+
+def explain_no_replica(layout: Layout) -> str:
+    """Return why no replica can be selected, or ""."""
+    if layout.has_replicas:
+        return ""
+    if layout.data_nodes == 1 or layout.primaries:
+        return "it has no replica"
+    return "no node is known as the primary, so the other rows take any node; if there is a leader, its failure may cost more"
+
+
+def explain_no_controller(layout: Layout) -> str:
+    """Return why no controller can be selected, or ""."""
+    return "" if layout.controller else "no separate controller was found"
