@@ -17,6 +17,7 @@ from splitbrain.harness.store.results import Results
 
 CRASH, NOT_RECOVERED = "unexpected-exit", "not-recovered"
 NOT_PLAYED = "row-not-played"
+UNHEALTHY = "stayed-unhealthy"
 NOT_TESTED = "fault-not-tested"
 
 
@@ -39,6 +40,9 @@ def judge_row(part: Part, results: Results, is_cache: bool, accepted: Mapping[st
     elif results.valid is not True:
         row.valid = "unknown"
         row.reasons = results.list_reasons() or [Reason(OTHER_REASON, "no checker reached a verdict")]
+    if part.unhealthy and row.valid is not False:
+        row.valid, row.recovered_s = "unknown", None
+        row.reasons = [*row.reasons, Reason(UNHEALTHY, part.unhealthy)]
     return row
 
 

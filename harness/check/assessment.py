@@ -113,7 +113,7 @@ def _list_risks(folder: Path, part: Part, results: Results) -> list[Fix]:
 def _list_aftermaths(record: AssessmentRecord, rows: Sequence[AssessedRow]) -> list[str]:
     """Return what else went wrong with the invalid rows, such as a system that stayed unhealthy. Other rows say that themselves."""
     invalid = {row.part for row in rows if row.valid is False}
-    return [part.not_played for part in record.parts if part.not_played and part.folder in invalid]
+    return [text for part in record.parts if part.folder in invalid for text in (part.not_played, part.unhealthy) if text]
 
 
 def _explain_absence(part: Part) -> Part:

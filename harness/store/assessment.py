@@ -49,6 +49,7 @@ class Part(msgspec.Struct, omit_defaults=True):
     folder        its run, relative to the assessment's folder; "" if none has begun
     not_played    why it was not played, or why its run has no verdict
     is_missing    it applies to the system and was allowed, but has no verdict; the assessment then cannot be valid
+    unhealthy     what was still wrong with the system after its run; its row then cannot be valid
     """
 
     service: str
@@ -57,6 +58,7 @@ class Part(msgspec.Struct, omit_defaults=True):
     folder: str = ""
     not_played: str = ""
     is_missing: bool = False
+    unhealthy: str = ""
 
 
 class Acceptance(msgspec.Struct, omit_defaults=True):

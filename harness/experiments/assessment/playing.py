@@ -159,8 +159,7 @@ class Assessment:
             return
         self._unfit = _find_damage(results, setup)
         if not self._unfit and (problem := await_health(service)):
-            self._unfit = part.not_played = f"{service.name} stayed unhealthy after {part.failure}: {problem}"
-            return
+            self._unfit = part.unhealthy = f"{service.name} stayed unhealthy after {part.failure}: {problem}"
         part.not_played, part.is_missing = "", False
         self._surveyed.add(service.name)
         if not self._unfit and self._stage.is_replaceable and list_fixed_primaries(service) != primaries:
@@ -223,7 +222,8 @@ class Assessment:
     def _run_part(self, part: Part, setup: Setup, decision: Decision, quiet: bool) -> Results | None:
         """Return the results of a part's run, or None if it has none. Raise KeyboardInterrupt if it was interrupted."""
         admission = setup.plan.admission
-        setup.plan.admission = replace(admission, warned=(*admission.warned, *self._warned))
+        admission = replace(admission, warned=(*admission.warned, *self._warned))
+        setup = setup._replace(plan=replace(setup.plan, admission=admission))
         self._surveyed.clear()
         run = HistoryRun(setup, quiet, self._request.confirmed, decision, partial(self._create_part_folder, part, setup))
         end = single_run.complete_run(run)

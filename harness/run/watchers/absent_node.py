@@ -2,6 +2,8 @@
 
 Anything that a node says for the first time is progress, even if only a number differs. Silence proves nothing. A node is *stuck* while it
 makes no progress and repeats an error that it did not log when it was healthy, and that does not say that it is waiting for something.
+
+A start script's retry loop may repeat a line that names no error. That counts only if no server is running, which the caller must check.
 """
 
 from __future__ import annotations
@@ -69,7 +71,7 @@ def generalize_line(line: str) -> str:
     return INCIDENTAL.sub("#", line)
 
 
-class _Error(NamedTuple):
+class _Line(NamedTuple):
     line: str
     seen_at: float
     longest_pause_s: float
@@ -83,7 +85,8 @@ class AbsentNode:
         self.since = self._progressed_at = self._reply_since = clock.monotonic()
         self.reply = ""
         self._counts: Counter[str] = Counter()  # in how many polls each text came
-        self._errors: dict[str, _Error] = {}
+        self._errors: dict[str, _Line] = {}
+        self._remarks: dict[str, _Line] = {}  # the other new lines, unless they say that it is busy or waiting
 
     def note(self, reply: str, lines: list[str]) -> None:
         """Take note of one poll: why the node is not ready, and what it has logged since the last one."""
@@ -93,15 +96,19 @@ class AbsentNode:
         if len(self._counts) > MAX_REMEMBERED:
             self._counts.clear()
             self._errors.clear()
+            self._remarks.clear()
         logged = {generalize_line(line): line for line in lines}
         texts = {generalize_line(reply), *logged}
         if any(text not in self._counts for text in texts):
             self._progressed_at = now
         self._counts.update(texts)
         for text, line in logged.items():
-            if text not in self._usual_lines and _is_own_error(line):
-                previous = self._errors.get(text, _Error(line, now, MIN_PAUSE_S))
-                self._errors[text] = _Error(line[:MAX_LENGTH], now, max(previous.longest_pause_s, now - previous.seen_at))
+            if text in self._usual_lines:
+                continue
+            if _is_own_error(line):
+                _note_line(self._errors, text, line, now)
+            elif _is_remark(line):
+                _note_line(self._remarks, text, line, now)
 
     def has_lasting_error(self) -> bool:
         """Return whether it has named an error that no retry cures, even once."""
@@ -120,8 +127,20 @@ class AbsentNode:
         ]
         return max(repeated, key=lambda error: error.is_lasting, default=None)
 
-    def _is_current(self, error: _Error) -> bool:
+    def find_repeated_remark(self) -> RepeatedError | None:
+        """Return a line that it keeps logging without any progress, although that line names no error."""
+        for text, remark in self._remarks.items():
+            if self._counts[text] >= MIN_REPEATS and self._is_current(remark):
+                return RepeatedError(remark.line, self._progressed_at, is_lasting=False)
+        return None
+
+    def _is_current(self, error: _Line) -> bool:
         return error.seen_at > self._progressed_at and clock.monotonic() - error.seen_at <= MAX_PAUSES * error.longest_pause_s
+
+
+def _note_line(seen: dict[str, _Line], text: str, line: str, now: float) -> None:
+    previous = seen.get(text, _Line(line, now, MIN_PAUSE_S))
+    seen[text] = _Line(line[:MAX_LENGTH], now, max(previous.longest_pause_s, now - previous.seen_at))
 
 
 def _is_own_error(line: str) -> bool:
@@ -131,3 +150,8 @@ def _is_own_error(line: str) -> bool:
     if LASTING.search(line):
         return True
     return bool(ERROR.search(line)) and not BUSY.search(line) and not WAITING.search(line)
+
+
+def _is_remark(line: str) -> bool:
+    has_words = any(map(str.isalpha, generalize_line(line)))  # a row of dots is a sign of life
+    return has_words and not BUSY.search(line) and not WAITING.search(line)

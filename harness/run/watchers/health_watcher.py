@@ -4,6 +4,7 @@ After each fault or exit, all nodes are probed until each has served: a fault on
 
 Nodes are *broken* if every node that does not serve is stuck (`absent_node.py`), and no fault has been active meanwhile. With a lasting
 error that takes seconds. With any other it takes `ready_timeout`, which a busy machine then does not extend.
+If a start script only repeats a line without an error, and has started no server, the node gets the whole wait before it counts as stuck.
 
 The cluster is *dead* if no write succeeds, and at least half of its nodes have exited by themselves or repeat a lasting error.
 """
@@ -12,8 +13,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from pathlib import Path
+from types import MappingProxyType
 from typing import Any
 
 from splitbrain.harness.core.errors import SplitbrainError
@@ -31,6 +33,8 @@ from splitbrain.harness.run.workers.attached_load import SERVER_FULL
 POLL_S = 1.0
 MIN_STUCK_S, STUCK_FAILOVERS = 10.0, 2  # a failover manager may still repair the node
 DEAD_S = 5.0
+NO_LOOPS: Mapping[str, RepeatedError] = MappingProxyType({})
+MIN_LOOPING_SHARE = 0.5  # of the wait for recovery; what a script logs before it enters its loop counts as progress
 
 
 class HealthWatcher:
@@ -133,13 +137,13 @@ class HealthWatcher:
     def _list_unexcused(self) -> list[str]:
         return sorted(set(self._absent).difference(*self._excused.values()))
 
-    def _find_stuck(self) -> dict[str, RepeatedError]:
+    def _find_stuck(self, looping: Mapping[str, RepeatedError] = NO_LOOPS) -> dict[str, RepeatedError]:
         """Return the errors of all nodes that do not serve, if each is stuck. Otherwise they may be waiting for the one that is not."""
         if self._active.faults or self._changing or self._unprobed:
             return {}
         stuck = {}
         for node in self._list_unexcused():
-            error = self._absent[node].find_repeated_error()
+            error = self._absent[node].find_repeated_error() or looping.get(node)
             if error is not None and clock.monotonic() - max(error.since, self._changed_at) >= MIN_STUCK_S:
                 stuck[node] = error
         return stuck if len(stuck) == len(self._absent) else {}
@@ -209,10 +213,31 @@ class HealthWatcher:
                 await asyncio.wait([task], timeout=POLL_S / 10)
         finally:
             task.cancel()
-        stuck = self._find_stuck()
+        stuck = self._find_stuck(await self._find_looping_scripts(task.result()))
         for node in (entry["node"] for entry in task.result() if entry["node"] in stuck):
             self._record_stuck(node, stuck[node])
         return task.result()
+
+    async def _find_looping_scripts(self, unrecovered: Sequence[Mapping[str, Any]]) -> dict[str, RepeatedError]:
+        """Return the line of each node that has repeated it for most of the wait, and in whose container no server is running."""
+        looping = {}
+        for entry in unrecovered:
+            absent = self._absent.get(entry["node"])
+            remark = absent.find_repeated_remark() if absent is not None else None
+            if remark is not None and clock.monotonic() - remark.since >= MIN_LOOPING_SHARE * entry["waited_s"]:
+                looping[entry["node"]] = remark
+        serverless = await self._list_serverless_nodes() if looping else []
+        return {node: remark for node, remark in looping.items() if node in serverless}
+
+    async def _list_serverless_nodes(self) -> list[str]:
+        """Return the nodes in whose containers the target found its server before the load, and finds none now."""
+        target, cluster = self._running.target, self._running.cluster
+        try:
+            containers = await cluster.read_containers()
+        except (SplitbrainError, OSError):
+            return []
+        detected = [node.name for node in cluster.nodes if node.instance is not None and node.name in containers]
+        return [node for node in detected if target.recognise(containers[node]) is None]
 
     def _record_stuck(self, node: str, error: RepeatedError) -> None:
         fields = {"node": node, "line": error.line, "says": self._describe(node, error), "of": self._absent[node].after}

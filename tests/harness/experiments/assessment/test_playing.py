@@ -220,7 +220,18 @@ def test_a_row_that_leaves_the_system_unhealthy_is_not_valid(project, place, pla
     project.surveys_after = {"primary-stop": HEALTHY._replace(trouble="n1 has no leader")}
     assert main(["run", *place, *ALONE]) == 2
     assert list_played(project) == played
-    assert "n1 has no leader" in read_omissions()["primary-stop"]
+    row = read_results()["assessment"][1]
+    assert (row["failure"], row["valid"], row["lost"]) == ("primary-stop", "unknown", 0)
+    assert "n1 has no leader" in row["reasons"][0]["headline"]
+
+
+def test_an_undecided_recovery_keeps_its_row_and_its_log_line(project, capsys):
+    reasons = [Reason("recovery-undecided", "n3 did not recover in time", "LAST LINE")]
+    project.outcomes = {"replica-restart": {"valid": "unknown", "reason": join_reasons(reasons), "reasons": reasons}}
+    project.surveys_after = {"replica-restart": HEALTHY._replace(trouble="n3 is gone")}
+    assert main(["run", *COPY, *ALONE]) == 2
+    assert [reason["code"] for reason in read_results()["assessment"][0]["reasons"]] == ["recovery-undecided", "stayed-unhealthy"]
+    assert "LAST LINE" in capsys.readouterr().out
 
 
 def test_the_rows_so_far_survive_a_fresh_copy_that_fails(project):

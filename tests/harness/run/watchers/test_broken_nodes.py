@@ -9,6 +9,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from splitbrain import Container, Instance, Node
 from splitbrain.harness.check.timeline.intervals import fault_intervals
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.registry import find
@@ -20,6 +21,7 @@ from tests.harness.late_system import PARTITION, Backlog, Client, Run
 NOT_EMPTY = 'pg_basebackup: error: directory "/data" exists but is not empty'
 EPISODE = '[[episode]]\nschedule = "cut.toml"\n'
 MANY_CUTS = '[[line]]\nevery = 2\nfor = 1\nfault = "partition"\ntarget = "n1"\n'
+SERVER = Instance("plain")
 COPY = {"compose_files": ["compose.yaml"]}
 
 
@@ -36,6 +38,10 @@ def run_with_absence(
     class Absent(PlainTarget):
         async def ready(self, access):
             return reply if is_absent(access.node.name) else None
+
+        @classmethod
+        def recognise(cls, container):
+            return SERVER if ("server",) in container.processes else None
 
     class Refused(Client):
         async def open(self):
@@ -108,6 +114,32 @@ SLOW_NODES = {
 @pytest.mark.parametrize("settings", SLOW_NODES.values(), ids=SLOW_NODES)
 def test_a_slow_node_is_never_called_broken(tmp_path, settings):
     assert run_with_absence(tmp_path, until_s=50, **settings).check("not-recovered").valid is True
+
+
+@pytest.mark.parametrize(
+    ("lines", "process", "was_detected", "valid"),
+    [
+        (["no base backup, trying again"], "sleep", True, False),
+        (["no base backup, trying again"], "server", True, "unknown"),
+        (["no base backup, trying again"], "sleep", False, "unknown"),
+        (["no base backup, trying again", "copied {} files"], "sleep", True, "unknown"),
+        (["waiting for the primary"], "sleep", True, "unknown"),
+        (["still restoring"], "sleep", True, "unknown"),
+        (["..."], "sleep", True, "unknown"),
+    ],
+)
+def test_overload_does_not_excuse_a_script_that_loops_without_a_server(tmp_path, lines, process, was_detected, valid):
+    async def read_containers():
+        return {"n1": Container(name="n1", processes=((process,),))}
+
+    async def attach(run):
+        run.cluster.nodes[0] = Node("n1", 0, instance=SERVER if was_detected else None)
+        run.cluster.read_containers = read_containers
+        await report_overload(run)
+
+    verdict = run_with_absence(tmp_path, lines, then=attach).check("not-recovered")
+    assert verdict.valid == valid
+    assert [anomaly.witness["line"].endswith(lines[0]) for anomaly in verdict.anomalies] == ([True] if valid is False else [])
 
 
 def test_a_silent_node_is_reported_with_the_first_fault_that_it_did_not_survive(tmp_path):
