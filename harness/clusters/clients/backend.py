@@ -19,7 +19,8 @@ from splitbrain.harness.clusters.clients.redirect import redirect_connections, s
 from splitbrain.harness.clusters.clients.relay_control import ClientRelay, can_filter_sockets, client_partition_mechanism
 from splitbrain.harness.core.errors import SetupError, Unsupported
 from splitbrain.harness.core.protocols.cluster import Emit
-from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, HealEvidence, Mechanism, Pair, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, HealEvidence, Mechanism, Pair, PlaneDefaults, UndoEvidence
+from splitbrain.harness.core.protocols.optional import with_defaults
 
 
 class ClientFaultBackend:
@@ -30,12 +31,15 @@ class ClientFaultBackend:
         self._relay: ClientRelay | HoldingRelay | None = None
         self._patches = contextlib.ExitStack()
         self._closing = False
+        self._needs_relay = with_defaults(plane, PlaneDefaults).cuts_clients is not True
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._backend, name)
 
     async def start_relay(self) -> None:
         """Start the client relay; call this before clients connect. Raise SetupError if it does not start."""
+        if not self._needs_relay:
+            return
         self._relay = ClientRelay(self._emit) if can_filter_sockets() else HoldingRelay()
         try:
             await self._relay.open()
@@ -69,8 +73,8 @@ class ClientFaultBackend:
         """Block the client links first and then the links between nodes, so that no client writes to a node that was just isolated."""
         client_pairs = [pair for pair in pairs if involves_clients([pair])]
         node_pairs = [pair for pair in pairs if pair not in client_pairs]
-        if not client_pairs:
-            return await self._backend.cut(token, node_pairs)
+        if not client_pairs or not self._needs_relay:
+            return await self._backend.cut(token, list(pairs))
         if self._relay is None:
             raise Unsupported(
                 "clients cannot be partitioned: they were connected without the relay, because no fault requested it at the "

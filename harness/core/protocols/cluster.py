@@ -9,7 +9,7 @@ start. In relay mode, traffic between nodes passes through a relay of the cluste
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
-from contextlib import AbstractAsyncContextManager, nullcontext
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, ClassVar, NamedTuple, Protocol
@@ -162,12 +162,25 @@ class Diagnosis(NamedTuple):
     mend: str = ""
 
 
+class CopyHost(Protocol):
+    """Starts and inspects the copies of Compose projects in place of Docker, as the simulated cluster of the tests does."""
+
+    def open_copy(self, source: CopySource) -> AbstractContextManager[Copy]:
+        """Start a copy, which lasts as long as the block. Its `host` must name this cluster."""
+        ...
+
+    def open_project(self, copy: Copy) -> AbstractAsyncContextManager[Any]:
+        """Open the copy for a survey. The result has the members `nodes`, `left_out`, `seen` and `site` of Docker's `Project`."""
+        ...
+
+
 class ClusterDefaults(Defaults, Protocol):
     """The optional members of a `Cluster`. The defaults describe one that starts its own nodes, each with a network of its own."""
 
     holds: ClassVar[bool] = False  # its nodes end with the command, so --keep must keep the command running
     traces_calls: ClassVar[bool] = False  # it supports crash points
     client_links: ClassVar[bool] = False  # faults on links affect those between clients and nodes
+    copy_host: ClassVar[CopyHost | None] = None
     left_out: Sequence[ExcludedContainer] = ()
     apart: Mapping[str, str] = MappingProxyType({})  # nodes that are not members of the target -> the reason
     fragile: Collection[str] = ()  # services outside the target that random faults must not stop

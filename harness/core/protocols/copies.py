@@ -88,6 +88,7 @@ class Copy(msgspec.Struct, frozen=True):
     disks     the report on its disks, as `copies/disks.py` describes it
     notes     how it differs from the original in ways that can matter for a verdict
     jobs      the one-shot services that have run at its start
+    host      the cluster whose `copy_host` has started it; "" if Docker has
     """
 
     id: str
@@ -99,6 +100,7 @@ class Copy(msgspec.Struct, frozen=True):
     original_ports: tuple[PublishedPort, ...] = ()  # those that the Engine reports come before those that only the file has
     advertised: tuple[AdvertisedAddress, ...] = ()
     jobs: tuple[str, ...] = ()
+    host: str = ""
 
     @property
     def environment(self) -> dict[str, str]:

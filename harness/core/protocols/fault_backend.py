@@ -180,6 +180,8 @@ class ClockChange(msgspec.Struct):
 class PlaneDefaults(Protocol):
     """The optional members of a `FaultPlane`."""
 
+    cuts_clients: bool = False  # its `cut` takes the pairs that name clients too, so the run needs no relay for them
+
     async def delete(self, nodes: Sequence[str], grace_s: float) -> Evidence:
         """Delete the nodes' pods, and wait for their replacements."""
         raise Unsupported("only the pods of a Kubernetes cluster can be deleted")

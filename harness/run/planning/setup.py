@@ -415,7 +415,8 @@ def _check_cluster(setup: Setup) -> None:
         raise UsageError(f"the clients of {target.name} connect to each leader themselves, not through a proxy", way_out="omit --via")
     if bool(plan.urls) != (plan.cluster == URL_CLUSTER):
         raise UsageError(f"--cluster {plan.cluster} does not fit: a URL selects its own cluster", way_out="omit --cluster")
-    if plan.attach and not plan.urls and plan.cluster != plan.attached_cluster:
+    hosts_copy = bool(plan.compose_files) and setup.cluster.copy_host is not None
+    if plan.attach and not plan.urls and not hosts_copy and plan.cluster != plan.attached_cluster:
         message = f"--cluster {plan.cluster} has no {'pods' if plan.namespace else 'containers'} to attach to"
         raise UsageError(message, way_out=f"omit --cluster, or use --cluster {plan.attached_cluster}")
     if not plan.attach and plan.nodes < target.min_nodes:

@@ -14,6 +14,7 @@ from splitbrain.harness.core.protocols.copies import Copy, CopyDiscarded, DiskRe
 from splitbrain.harness.core.system_files import has_toml_suffix
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.resolve import load_cluster_class, make_target
 from splitbrain.harness.store.schedule_commands import read_command_lines
 
 
@@ -77,7 +78,9 @@ def _attach_to_copy(plan: Plan, is_application: bool = False, reuse_images: bool
     disks = DiskRequest() if is_application else build_disk_request(plan)  # an application's `target` is its scenario file
     commands = list_local_commands(plan.schedule)
     settings = CopySettings(commands, read_ready_timeout(plan), plan.keep, plan.offline, reuse_images, disks=disks, store=Path(plan.store))
-    with open_copy(plan.copy_source, _say, settings) as copy, export_variables(copy.environment):
+    host = load_cluster_class(plan.cluster).copy_host
+    opening = open_copy(plan.copy_source, _say, settings) if host is None else host.open_copy(plan.copy_source)
+    with opening as copy, export_variables(copy.environment):
         plan.copy = copy
         try:
             with contextlib.nullcontext() if is_application else _confine_clients(plan, copy):
@@ -89,7 +92,6 @@ def _attach_to_copy(plan: Plan, is_application: bool = False, reuse_images: bool
 def _confine_clients(plan: Plan, copy: Copy) -> contextlib.AbstractContextManager[None]:
     """Keep the clients of a named target from the original. Detected targets and system files connect only to the nodes' endpoints."""
     from splitbrain.harness.run.preparation.own_clients import has_own_clients, keep_from_original
-    from splitbrain.harness.store.resolve import make_target
 
     if not plan.target or has_toml_suffix(plan.target) or not has_own_clients(plan.target):
         return contextlib.nullcontext()

@@ -52,7 +52,7 @@ from splitbrain.harness.run.preflight.fault_notices import EFFECTS_NEEDING_OWN_N
 from splitbrain.harness.run.preparation.application import Api, ApplicationReport, OpenApi, inspect_application
 from splitbrain.harness.run.preparation.relations import inspect_separately, note_outside_manager
 from splitbrain.harness.run.preparation.unknown_services import UnknownService, find_unknown_services
-from splitbrain.harness.store.resolve import supports_workload
+from splitbrain.harness.store.resolve import load_cluster_class, supports_workload
 
 if TYPE_CHECKING:
     from splitbrain.harness.clusters.docker.project import Project
@@ -237,7 +237,10 @@ def describe_independent(systems: Sequence[SystemReport]) -> str:
 
 
 def open_project(attach: Attach) -> AbstractAsyncContextManager[Project]:
-    """Open a project of Docker containers, and load the SDK only now."""
+    """Open a project of containers. Docker's SDK is loaded only now."""
+    copy = attach.copy
+    if copy is not None and copy.host and (host := load_cluster_class(copy.host).copy_host) is not None:
+        return host.open_project(copy)
     from splitbrain.harness.clusters.docker import project
 
     return project.open_project(attach)

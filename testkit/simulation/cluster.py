@@ -1,0 +1,136 @@
+"""The simulated cluster, and the copies that it attaches to. A Compose file describes its store under the key `x-store`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import tempfile
+from collections.abc import AsyncIterator, Iterator, Mapping
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from splitbrain.harness.clusters.client_site import ClientSite
+from splitbrain.harness.clusters.detection import assign_instances, select_instance_nodes
+from splitbrain.harness.core.overload import CPU, OVERLOAD_EVENT, WINDOW_S
+from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSpec, Status
+from splitbrain.harness.core.protocols.containers import Container, Instance
+from splitbrain.harness.core.protocols.copies import Copy, CopySource
+from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.util import clock
+from splitbrain.harness.store.logs import SERVICE_LOG
+from testkit.simulation.faults import SimulatedFaults
+from testkit.simulation.servers import DOWN, Server
+from testkit.simulation.stores import STUCK_LINE, Store
+from testkit.simulation.target import CONTROLLER_PROGRAM, PROGRAM
+from testkit.simulation.truth import write_truth
+from testkit.simulation.world import World, load_world, open_world, save_world
+
+CLUSTER = f"{__name__}:SimulatedCluster"
+STORE_KEY, PROJECT = "x-store", "simulation"
+RETRY_S = 1.0  # how often a stuck node logs its line
+
+
+class Project:
+    """A world's nodes as a survey sees them."""
+
+    left_out = ()
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.seen = {server.name: self._inspect(server) for server in world.servers.values()}
+        self.nodes = [Node(node, index, each.service, each.name) for index, (node, each) in enumerate(self.seen.items())]
+
+    async def site(self, instances: Mapping[str, Instance], ports: Mapping[str, int], options: Mapping[str, Any]) -> ClientSite:
+        site = ClientSite(select_instance_nodes(self.nodes, instances, self.seen), options, lambda node, port: (node.label, port))
+        site.world = self._world
+        return site
+
+    def _inspect(self, server: Server) -> Container:
+        command = (CONTROLLER_PROGRAM if server is self._world.controller else PROGRAM,)
+        process = ("sh", "start.sh") if server.is_stuck else command
+        return Container(name=f"{PROJECT}_{server.service}_1", service=server.service, command=command, processes=(process,))
+
+
+class Copies:
+    """A copy is a new world, and its `file` holds that."""
+
+    @contextlib.contextmanager
+    def open_copy(self, source: CopySource) -> Iterator[Copy]:
+        store = msgspec.convert(msgspec.json.decode(Path(source.files[0]).read_bytes())[STORE_KEY], Store)
+        with tempfile.TemporaryDirectory(prefix="simulation-") as folder:
+            file = Path(folder, "world")
+            save_world(World(store), file)
+            yield Copy(Path(folder).name, PROJECT, str(file), host=CLUSTER)
+
+    @contextlib.asynccontextmanager
+    async def open_project(self, copy: Copy) -> AsyncIterator[Project]:
+        with open_world(Path(copy.file)) as world:
+            yield Project(world)
+
+
+class SimulatedCluster(ClusterDefaults):
+    """One run on a copy. It writes the truth into the run's folder."""
+
+    name, keeps, copy_host = "simulated", False, Copies()
+
+    def __init__(self, spec: ClusterSpec) -> None:
+        assert spec.attach.copy is not None, "the simulated cluster needs --compose FILE"
+        self._spec, self._file = spec, Path(spec.attach.copy.file)
+        self._origin_ns = clock.monotonic_ns()  # no virtual time has passed since the run's first event
+        self.options, self.run_id = spec.options, spec.run_id
+        self.world = load_world(self._file)
+        self.world.begin_run()
+        self.plane = SimulatedFaults(self.world)
+        self._project = Project(self.world)
+        self.nodes, self.apart = assign_instances(spec.target, self._project.nodes, self._project.seen)
+        self._tasks: list[asyncio.Task[None]] = []
+
+    @classmethod
+    def prepare(cls, *_: Any, **__: Any) -> None:
+        pass
+
+    async def up(self) -> None:
+        for node in self.nodes:
+            (self._spec.logs / node.name).mkdir(parents=True, exist_ok=True)
+            self._log(node.name, "ready to accept connections")
+        self._tasks.append(asyncio.create_task(self._log_retries()))
+        if self.world.store.overloaded:
+            self._tasks.append(asyncio.create_task(self._report_overload()))
+
+    async def status(self, node: str) -> Status:
+        return Status(running=not self.world.conditions.has(DOWN, node))
+
+    async def read_containers(self) -> Mapping[str, Container]:
+        return self._project.seen
+
+    def describe(self) -> Mapping[str, Any]:
+        return {"cluster": self.name, "mode": "simulated", "endpoints": {}, "networks": []}
+
+    async def down(self, keep: bool = False) -> None:
+        for task in self._tasks:
+            task.cancel()
+        await self.plane.heal(closing=True)
+        self.world.advance()
+        write_truth(self._spec.logs.parent, self.world.tell_truth())
+        save_world(self.world, self._file)
+
+    def _log(self, node: str, line: str) -> None:
+        stamp = datetime.fromtimestamp(clock.time(), UTC).time().isoformat("milliseconds")
+        with (self._spec.logs / node / SERVICE_LOG).open("a") as file:
+            file.write(f"{stamp} {line}\n")
+
+    async def _log_retries(self) -> None:
+        while True:
+            await asyncio.sleep(RETRY_S)
+            for server in self.world.servers.values():
+                if server.is_stuck and not self.world.conditions.has(DOWN, server.name):
+                    self._log(server.name, STUCK_LINE)
+
+    async def _report_overload(self) -> None:
+        while True:
+            since_ns = clock.monotonic_ns() - self._origin_ns
+            await asyncio.sleep(WINDOW_S)
+            self._spec.emit(OVERLOAD_EVENT, {"since": since_ns, "lacks": CPU})

@@ -1,0 +1,78 @@
+"""Runs `splitbrain run --compose FILE` on a simulated store, in this process."""
+
+from __future__ import annotations
+
+import contextlib
+import io
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+import tomli_w
+
+from splitbrain.harness.cli.main import main
+from splitbrain.harness.core.util import clock
+from splitbrain.harness.store.assessed_rows import AssessedRow
+from splitbrain.harness.store.results import Results
+from testkit.simulation.clock import VirtualClock
+from testkit.simulation.cluster import CLUSTER, STORE_KEY
+from testkit.simulation.stores import Store
+from testkit.simulation.truth import Truth, read_truth
+
+TARGET = "testkit.simulation.target:SimulatedStore"
+RATE = 40  # requests a second; the CPU time of a run grows with it
+
+
+class Run(NamedTuple):
+    """A finished run, or one part of an assessment. `printed` is what the command wrote to both streams."""
+
+    folder: Path
+    results: Results
+    exit_code: int
+    printed: str = ""
+
+    @property
+    def truth(self) -> Truth:
+        """What really happened. An assessment has none, but each of its parts has."""
+        return read_truth(self.folder)
+
+    @property
+    def rows(self) -> dict[str, AssessedRow]:
+        """An assessment's rows, by their failures."""
+        return {row.failure: row for row in self.results.assessment}
+
+    def get_part(self, failure: str) -> Run:
+        """Return the run of one row of an assessment."""
+        part = self.rows[failure].part
+        return Run(self.folder / part, self.results.parts[part], self.results.parts[part].exit_code)
+
+
+def run(folder: Path, store: Store, *words: str, seed: int = 1) -> Run:
+    """Run the command with these further words. All its files go into `folder`."""
+    folder.mkdir(parents=True, exist_ok=True)
+    compose_file, runs = folder / "compose.yaml", folder / "store"
+    compose_file.write_bytes(msgspec.json.encode({"services": {}, STORE_KEY: store}))
+    system = [TARGET, "--compose", str(compose_file), "--cluster", CLUSTER]
+    options = ["--rate", str(RATE), "--seed", str(seed), "--store", str(runs), "--no-html"]
+    printed = io.StringIO()
+    with clock.use(VirtualClock()), contextlib.redirect_stdout(printed), contextlib.redirect_stderr(printed):
+        exit_code = main(["run", *system, *options, *words])
+    latest = (runs / "latest").resolve()
+    if not (latest / "results.json").is_file():
+        errors = [path.read_text() for name in ("error.txt", "crash.txt") for path in runs.rglob(name)]
+        raise AssertionError("\n".join([f"the run ended with code {exit_code}, and without results", printed.getvalue(), *errors]))
+    return Run(latest, msgspec.json.decode((latest / "results.json").read_bytes(), type=Results), exit_code, printed.getvalue())
+
+
+def assess(folder: Path, store: Store, *words: str, seed: int = 1) -> Run:
+    """Play all rows of the assessment."""
+    return run(folder, store, "--nemesis", "assess", *words, seed=seed)
+
+
+def play(folder: Path, store: Store, lines: Sequence[Mapping[str, Any]], seconds: float, *words: str, seed: int = 1) -> Run:
+    """Play a schedule with these lines, in a fault phase of this length."""
+    folder.mkdir(parents=True, exist_ok=True)
+    schedule = folder / "faults.toml"
+    schedule.write_text(tomli_w.dumps({"line": lines}))
+    return run(folder, store, "--schedule", str(schedule), "--time-limit", str(seconds), *words, seed=seed)

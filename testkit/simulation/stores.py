@@ -1,0 +1,52 @@
+"""The switches that describe a simulated store. The defaults give a sound one, and each `False` takes a safeguard away."""
+
+from __future__ import annotations
+
+import msgspec
+
+FAILOVER_S = 2.0  # without word from a primary for this long, its followers elect another
+LEASE_S = 1.0  # a primary that `steps_down` does so after this long without a majority
+COPY_LAG_S = 0.3  # how old a write is when it reaches the replicas, unless the primary waits for them
+SYNC_LAG_S = 0.6  # how old it is when it reaches the disk, unless the server waits for that
+NEWS_LAG_S = 0.3  # how long a deposed primary is in touch with the others before it learns of its successor
+START_S = 0.5  # from the start of a server until it answers
+STUCK_LINE = "no base backup, trying again"
+
+
+class Store(msgspec.Struct, frozen=True, kw_only=True):
+    """A replicated set.
+
+    nodes          the servers of each shard
+    shards         each has its own servers and its own primary
+    controller     one more node, without data, is needed for each election
+    fails_over     another server replaces a failed primary; otherwise the first one resumes when it is back
+
+    waits_for_replicas  a write is acknowledged only once a majority has it
+    syncs          a write is on the disk before it is acknowledged or copied
+    hands_over     a server that is stopped cleanly first copies its writes
+    steps_down     a primary gives up when it has lacked a majority for a while; a frozen one does not notice that time passes
+    fences         a server refuses the writes of a deposed primary
+    keeps_primary  a controller that has restarted leaves the primary alone; otherwise it appoints another at once
+    rejoins        a follower serves again after a restart; otherwise it only repeats STUCK_LINE
+
+    names_shards   its target tells the run which nodes form a shard
+    misses_first_poll  the last shard does not answer the first poll for the primaries
+    overloaded     the machine reports that it lacks CPU all the time
+    """
+
+    nodes: int = 3
+    shards: int = 1
+    controller: bool = False
+    fails_over: bool = True
+
+    waits_for_replicas: bool = True
+    syncs: bool = True
+    hands_over: bool = True
+    steps_down: bool = True
+    fences: bool = True
+    keeps_primary: bool = True
+    rejoins: bool = True
+
+    names_shards: bool = True
+    misses_first_poll: bool = False
+    overloaded: bool = False

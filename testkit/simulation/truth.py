@@ -1,0 +1,61 @@
+"""What really happened in one run. Times are seconds since its start, as in its results. A fault's id is its op's index in the history."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+
+TRUTH_FILE = "truth.json"  # in the run's folder
+
+
+class Period(msgspec.Struct):
+    """A time in one shard. `to_s` is None if it outlasted the run."""
+
+    shard: int
+    from_s: float
+    to_s: float | None = None
+    node: str = ""
+
+
+class LostWrite(msgspec.Struct):
+    """An acknowledged write that no server has in the end. `faults` destroyed it, or led to the election that did."""
+
+    node: str
+    acknowledged_s: float
+    faults: list[int]
+
+
+class Truth(msgspec.Struct):
+    """The facts of one run.
+
+    outages    when no server would have acknowledged a client's write
+    terms      when a node held the role of primary, even if it was paused or had been replaced
+    claims     the parts of those in which it would have said so
+    stuck      the nodes that will never serve again
+    """
+
+    acknowledged: int = 0
+    lost: list[LostWrite] = []
+    outages: list[Period] = []
+    terms: list[Period] = []
+    claims: list[Period] = []
+    stuck: list[str] = []
+
+
+def update_periods(periods: list[Period], current: set[tuple[int, str]], now_s: float) -> None:
+    """End the open periods that are not `current`, and begin the missing ones. Each of `current` is a shard and a node."""
+    open_periods = {(period.shard, period.node): period for period in periods if period.to_s is None}
+    for key in open_periods.keys() - current:
+        open_periods[key].to_s = now_s
+    periods += [Period(shard, now_s, node=node) for shard, node in sorted(current - open_periods.keys())]
+
+
+def write_truth(folder: Path, truth: Truth) -> None:
+    """Store the truth in a run's folder."""
+    (folder / TRUTH_FILE).write_bytes(msgspec.json.encode(truth))
+
+
+def read_truth(folder: Path) -> Truth:
+    """Return the truth about the run in this folder."""
+    return msgspec.json.decode((folder / TRUTH_FILE).read_bytes(), type=Truth)

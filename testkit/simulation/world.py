@@ -1,0 +1,172 @@
+"""All nodes of one copy, and the passing of time. It is kept in a file between runs, since each run has its own process."""
+
+from __future__ import annotations
+
+import contextlib
+import pickle
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any
+
+from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of
+from splitbrain.harness.core.util import clock
+from testkit.simulation.replication import Shard
+from testkit.simulation.servers import CUT, DOWN, Conditions, Effect, Server, Write
+from testkit.simulation.stores import START_S, Store
+from testkit.simulation.truth import LostWrite, Truth, update_periods
+
+TICK_S = 0.05
+
+
+class World:
+    """A store's servers. Call `advance` before looking at them. They change only in a tick, by a fault, or by a client's write."""
+
+    def __init__(self, store: Store) -> None:
+        self.store, self.conditions = store, Conditions(clock.monotonic())
+        count = store.shards * store.nodes
+        self.servers = {f"n{number}": Server(f"n{number}", f"db{number}") for number in range(1, count + 1)}
+        data_nodes = list(self.servers.values())
+        self.controller = Server(f"n{count + 1}", "controller") if store.controller else None
+        if self.controller is not None:
+            self.servers[self.controller.name] = self.controller
+        groups = [data_nodes[first : first + store.nodes] for first in range(0, count, store.nodes)]
+        self.shards = [Shard(store, group, self.controller, self.conditions) for group in groups]
+        self._next_tick = self.conditions.now
+        self._starting: dict[str, list[str]] = {}  # node -> the faults after which it has not begun to serve yet
+        self._led_before: set[str] = set()  # the nodes that were primary when they went down
+        self.begin_run()
+
+    def begin_run(self) -> None:
+        """Forget the earlier runs' truth, and count its times from now on."""
+        self._origin, self._truth, self._writes = self.conditions.now, Truth(), list[Write]()
+        self._observe()
+
+    def tell_truth(self) -> Truth:
+        """Return what has happened since the run began."""
+        kept = {write for server in self.servers.values() if not server.is_stuck for write in server.log}
+        lost = [write for write in self._writes if write not in kept]
+        self._truth.acknowledged = len(self._writes)
+        self._truth.lost = [LostWrite(write.node, write.at - self._origin, sorted(map(int, write.lost_to))) for write in lost]
+        self._truth.stuck = [server.name for server in self.servers.values() if server.is_stuck]
+        return self._truth
+
+    def advance(self) -> None:
+        """Catch up with the clock."""
+        now = clock.monotonic()
+        while self._next_tick <= now:
+            self.conditions.now = self._next_tick
+            self._tick()
+            self._next_tick += TICK_S
+        self.conditions.now = now
+
+    def find_shard(self, server: Server) -> Shard | None:
+        """Return a server's shard, or None for the controller."""
+        return next((shard for shard in self.shards if server in shard.servers), None)
+
+    def is_cut_from_clients(self, server: Server) -> bool:
+        """Return whether the requests of a server's clients do not arrive."""
+        return any(self.conditions.has(CUT, (clients, server.name)) for clients in (ALL_CLIENTS, clients_of(server.name)))
+
+    def find_writer(self, entry: Server, shard: Shard) -> Server | None:
+        """Return the primary that would acknowledge a write for this shard, which a client has sent to the server `entry`."""
+        members = [entry] if entry in shard.servers else [each for each in shard.servers if self.conditions.can_talk(entry, each)]
+        primaries = filter(None, map(shard.find_primary, members))
+        return next(filter(shard.accepts_writes, primaries), None)
+
+    def write(self, shard: Shard, primary: Server, key: str, element: Any) -> None:
+        """Store a write, which is acknowledged at the same moment."""
+        self._writes.append(shard.write(primary, key, element))
+
+    def inject(self, fault: str, effect: Effect) -> None:
+        """Put a fault into effect."""
+        self.conditions.effects[fault] = effect
+        for node in effect.subjects if effect.kind == DOWN else ():
+            server = self.servers[node]
+            if server.leads:
+                self._led_before.add(node)
+            server.leads, server.serves_at = False, None
+        self._note_faults()
+        self._observe()
+
+    def lift(self, fault: str) -> None:
+        """End a fault, and start the nodes that nothing else keeps down."""
+        effect = self.conditions.effects.pop(fault, None)
+        if effect is not None and effect.kind == DOWN:
+            for node in sorted(effect.subjects):
+                self._starting.setdefault(node, []).append(fault)
+                if not self.conditions.has(DOWN, node):
+                    self._start(self.servers[node])
+        self._observe()
+
+    def _start(self, server: Server) -> None:
+        is_follower = server is not self.controller and server.name not in self._led_before
+        self._led_before.discard(server.name)
+        server.is_stuck = server.is_stuck or (is_follower and not self.store.rejoins)
+        if not server.is_stuck:
+            server.serves_at = self._find_tick_after(self.conditions.now + START_S)
+
+    def _find_tick_after(self, moment: float) -> float:
+        tick = self._next_tick
+        while tick < moment:
+            tick += TICK_S
+        return tick
+
+    def _tick(self) -> None:
+        self._note_faults()
+        for node in [node for node in self._starting if self.conditions.has_started(self.servers[node])]:
+            self._finish_start(self.servers[node], self._starting.pop(node))
+        for shard in self.shards:
+            shard.tick(TICK_S)
+        self._observe()
+
+    def _finish_start(self, server: Server, faults: list[str]) -> None:
+        server.heard_at = self.conditions.now
+        if server is self.controller and not self.store.keeps_primary:
+            for shard in self.shards:
+                shard.replace_primary(faults)
+
+    def _note_faults(self) -> None:
+        """Tell each shard which faults act on it. A crash does so until its nodes serve again."""
+        for fault, effect in self.conditions.effects.items():
+            self._note_fault(fault, effect.list_nodes())
+        for node, faults in self._starting.items():
+            for fault in faults:
+                self._note_fault(fault, [node])
+
+    def _note_fault(self, fault: str, nodes: Iterable[str]) -> None:
+        servers = [self.servers[node] for node in nodes if node in self.servers]
+        for shard in self.shards:
+            if any(server in shard.servers or server is self.controller for server in servers):
+                shard.note_fault(fault)
+
+    def _observe(self) -> None:
+        now_s, shards = self.conditions.now - self._origin, list(enumerate(self.shards))
+        terms = {(number, server.name) for number, shard in shards for server in shard.servers if server.leads}
+        claims = {(number, server.name) for number, shard in shards for server in shard.list_primaries()}
+        update_periods(self._truth.terms, terms, now_s)
+        update_periods(self._truth.claims, claims, now_s)
+        update_periods(self._truth.outages, {(number, "") for number, shard in shards if not self._is_writable(shard)}, now_s)
+
+    def _is_writable(self, shard: Shard) -> bool:
+        entries = [server for server in self.servers.values() if server is not self.controller and self.conditions.is_awake(server)]
+        return any(self.find_writer(entry, shard) for entry in entries if not self.is_cut_from_clients(entry))
+
+
+def save_world(world: World, path: Path) -> None:
+    """Store a world for the next run or survey."""
+    path.write_bytes(pickle.dumps(world))
+
+
+def load_world(path: Path) -> World:
+    """Return a stored world as it is now."""
+    world: World = pickle.loads(path.read_bytes())
+    world.advance()
+    return world
+
+
+@contextlib.contextmanager
+def open_world(path: Path) -> Iterator[World]:
+    """Yield a stored world, and store it again afterwards."""
+    world = load_world(path)
+    yield world
+    save_world(world, path)
