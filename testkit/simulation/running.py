@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import importlib
 import io
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -22,6 +23,7 @@ from testkit.simulation.truth import Truth, read_truth
 
 TARGET = "testkit.simulation.target:SimulatedStore"
 RATE = 40  # requests a second; the CPU time of a run grows with it
+RUN_MODULES = ("uvloop", "splitbrain.harness.run.orchestrator", "splitbrain.harness.run.load_driver")
 
 
 class Run(NamedTuple):
@@ -55,6 +57,8 @@ def run(folder: Path, store: Store, *words: str, seed: int = 1) -> Run:
     compose_file.write_bytes(msgspec.json.encode({"services": {}, STORE_KEY: store}))
     system = [TARGET, "--compose", str(compose_file), "--cluster", CLUSTER]
     options = ["--rate", str(RATE), "--seed", str(seed), "--store", str(runs), "--no-html"]
+    for module in RUN_MODULES:  # otherwise each run's process loads them anew
+        importlib.import_module(module)
     printed = io.StringIO()
     with clock.use(VirtualClock()), contextlib.redirect_stdout(printed), contextlib.redirect_stderr(printed):
         exit_code = main(["run", *system, *options, *words])

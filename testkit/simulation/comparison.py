@@ -1,0 +1,154 @@
+"""Holds the results of one run against the truth. Each function yields a sentence for each thing that is wrong."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import combinations
+from math import inf
+
+from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS
+from splitbrain.harness.check.timeline.primary_terms import TERM_BEGAN
+from splitbrain.harness.core.fault_costs import FaultCost, Outage
+from splitbrain.harness.run.watchers.primary_watcher import PRIMARIES_EVERY_S
+from splitbrain.harness.store.events import read_events
+from testkit.simulation.running import Run
+from testkit.simulation.truth import Period, Truth
+
+ROUNDING_S = 0.011  # results give some times in hundredths of a second
+POLL_S = PRIMARIES_EVERY_S + ROUNDING_S  # a run learns of a change of roles only with its next poll
+# Clients see an outage late, since they send a request only now and then. If all hang on a paused node, that lasts until they time out.
+SURELY_SEEN_S = MIN_OUTAGE_NS / 1e9 + 2.0
+
+
+def list_mismatches(run: Run) -> list[str]:
+    """Return all that a run's results get wrong."""
+    comparisons = (compare_verdict, compare_losses, compare_blame, compare_downtime, compare_terms, compare_failovers, compare_rivals)
+    truth = run.truth
+    return [mismatch for compare in comparisons for mismatch in compare(run, truth)]
+
+
+def compare_verdict(run: Run, truth: Truth) -> Iterator[str]:
+    """A run is invalid exactly if writes were lost or a node never served again."""
+    if (run.results.valid is False) != bool(truth.lost or truth.stuck):
+        yield f"it is {run.results.label} ({run.results.counts}), with {len(truth.lost)} lost writes and the stuck nodes {truth.stuck}"
+
+
+def compare_losses(run: Run, truth: Truth) -> Iterator[str]:
+    """The counts of acknowledged and of lost writes are exact."""
+    accounts = run.results.at_end
+    counted = sum(each.acknowledged for each in accounts), sum(each.on_no_node for each in accounts)
+    if counted != (truth.acknowledged, len(truth.lost)):
+        yield f"(acknowledged, lost) is {counted}, and truly {truth.acknowledged, len(truth.lost)}"
+    if (by_fault := sum(cost.lost or 0 for cost in run.results.availability)) != len(truth.lost):
+        yield f"the faults' rows have {by_fault} lost writes, and truly there are {len(truth.lost)}"
+
+
+def compare_blame(run: Run, truth: Truth) -> Iterator[str]:
+    """No fault is blamed with certainty for a write that it did not destroy, and none is cleared of one that it did."""
+    for cost in run.results.availability:
+        own = set(cost.ops)
+        at_most = sum(not own.isdisjoint(write.faults) for write in truth.lost)
+        at_least = sum(own.issuperset(write.faults) for write in truth.lost)
+        certain, possible = (cost.lost or 0) - cost.lost_in_doubt, (cost.lost or 0) + cost.maybe_lost
+        if certain > at_most or possible < at_least:
+            yield f"{cost.fault} is blamed for {certain} to {possible} lost writes, and truly destroyed {at_least} to {at_most}"
+    for loss in (loss for account in run.results.at_end for loss in account.lost):
+        first_s, last_s = loss.acknowledged_s
+        if loss.between_s[1] + ROUNDING_S < last_s:
+            yield f"writes that were acknowledged until {last_s} s are said to be missing at {loss.between_s[1]} s"
+        writes = [write for write in truth.lost if first_s - ROUNDING_S <= write.acknowledged_s <= last_s + ROUNDING_S]
+        causes = {fault for write in writes for fault in write.faults}
+        if loss.candidates is not None and causes.isdisjoint(loss.candidates):
+            yield f"the loss from {first_s} s has the candidates {loss.candidates}, and truly the causes {sorted(causes)}"
+
+
+def compare_downtime(run: Run, truth: Truth) -> Iterator[str]:
+    """Each figure is right within the precision that it states itself, and no long outage goes unreported."""
+    reported = [(cost, cost.writes) for cost in run.results.availability if cost.writes is not None and cost.writes.down_s]
+    for cost, outage in reported:
+        true_s = _measure_true_outage(truth, outage)
+        if abs(outage.down_s - true_s) > outage.precision_s + ROUNDING_S:
+            yield f"{cost.fault}: down for {outage.down_s} ± {outage.precision_s} s from {outage.from_s} s, truly {true_s:.3f} s"
+    for period in truth.outages:
+        if period.to_s is not None and period.to_s - period.from_s >= SURELY_SEEN_S:
+            longest_s = max((outage.down_s + outage.precision_s for cost, outage in reported if _covers(cost, outage, period)), default=0)
+            if longest_s + ROUNDING_S < period.to_s - period.from_s:
+                yield f"writes were down from {period.from_s:.3f} to {period.to_s:.3f} s, but its faults cost at most {longest_s:.3f} s"
+
+
+def _measure_true_outage(truth: Truth, outage: Outage) -> float:
+    """Return for how long the worst shard was down between the two successes around a reported outage."""
+    shards = {period.shard for period in truth.outages}
+    by_shard = ([period for period in truth.outages if period.shard == shard] for shard in shards)
+    return max((_measure_overlap(periods, outage.from_s, outage.to_s) for periods in by_shard), default=0.0)
+
+
+def _covers(cost: FaultCost, outage: Outage, period: Period) -> bool:
+    """Return whether a true outage belongs to the faults of this row."""
+    return bool(_measure_overlap([period], min(cost.from_s, outage.from_s), max(cost.to_s or inf, outage.to_s)))
+
+
+def compare_terms(run: Run, truth: Truth) -> Iterator[str]:
+    """Each term that the run records was one, it records each that lasted for a poll, and it knows whether a fault hit a primary."""
+    events = read_events(run.folder / "events.jsonl")
+    began = [(event["node"], event["at"] / 1e9) for event in events if event["event"] == TERM_BEGAN]
+    for node, at_s in began:
+        if not _has_role(truth.claims, node, at_s - ROUNDING_S, at_s + ROUNDING_S):
+            yield f"{node} is said to be primary at {at_s} s"
+    last_poll_s = max(event["time"] for event in events if event["event"] == "lag") / 1e9
+    for term in truth.terms:
+        end_s = min(_get_end(term), last_poll_s)
+        claims = [claim for claim in truth.claims if claim.node == term.node]
+        was_visible = any(_measure_overlap([claim], term.from_s, end_s) > 2 * POLL_S for claim in claims)  # one poll may be missed
+        if was_visible and not any(node == term.node and at_s <= end_s for node, at_s in began):
+            yield f"the term of {term.node} from {term.from_s:.3f} s is missing"
+    for cost in run.results.availability:
+        for node in cost.primaries:
+            if not _has_role(truth.terms, node, cost.from_s - POLL_S, cost.to_s or inf):
+                yield f"{cost.fault}: {node} is said to have been primary"
+
+
+def compare_failovers(run: Run, truth: Truth) -> Iterator[str]:
+    """The node that is said to have taken over did so, and a takeover from a primary that a fault has hit is reported."""
+    for cost in run.results.availability:
+        if cost.new_primary:
+            at_s = cost.from_s + (cost.new_primary_s or 0.0)
+            terms = [term for term in truth.terms if term.node == cost.new_primary and term.from_s >= cost.from_s - POLL_S]
+            if not any(term.from_s <= at_s + ROUNDING_S for term in terms):
+                yield f"{cost.fault}: {cost.new_primary} is said to have taken over at {at_s:.3f} s"
+        elif cost.ops and (successor := _find_lasting_successor(truth, cost)):
+            yield f"{cost.fault}: {successor.node} took over at {successor.from_s:.3f} s, which is not reported"
+
+
+def _find_lasting_successor(truth: Truth, cost: FaultCost) -> Period | None:
+    """Return the claim of a node that replaced a primary while these faults were in effect, and lasted for a poll."""
+    leaders = {term.node for term in truth.terms if term.from_s < cost.from_s <= _get_end(term) + ROUNDING_S}
+    claims = [claim for claim in truth.claims if cost.from_s < claim.from_s < (cost.to_s or inf) and claim.node not in leaders]
+    return next((claim for claim in claims if leaders.intersection(cost.primaries) and _get_end(claim) - claim.from_s > POLL_S), None)
+
+
+def compare_rivals(run: Run, truth: Truth) -> Iterator[str]:
+    """Two primaries are reported for the times in which one shard had them, if those lasted for a poll."""
+    pairs = [(one, other) for one, other in combinations(truth.claims, 2) if one.shard == other.shard]
+    overlaps = [Period(one.shard, max(one.from_s, other.from_s), min(_get_end(one), _get_end(other))) for one, other in pairs]
+    overlaps = [period for period in overlaps if period.from_s < _get_end(period)]
+    reported = [Period(0, each.from_s, each.to_s) for each in run.results.several_primaries]
+    for period in reported:
+        true_s = _measure_overlap(overlaps, period.from_s - ROUNDING_S, _get_end(period))
+        if not true_s or _get_end(period) - period.from_s > true_s + POLL_S:
+            yield f"several primaries are reported from {period.from_s} to {period.to_s} s, and truly there were for {true_s:.3f} s"
+    for period in overlaps:
+        if _get_end(period) - period.from_s > _measure_overlap(reported, period.from_s, _get_end(period)) + POLL_S:
+            yield f"there were two primaries from {period.from_s:.3f} to {period.to_s:.3f} s, but the run reports {reported}"
+
+
+def _get_end(period: Period) -> float:
+    return inf if period.to_s is None else period.to_s
+
+
+def _has_role(periods: Iterable[Period], node: str, from_s: float, to_s: float) -> bool:
+    return _measure_overlap([period for period in periods if period.node == node], from_s, to_s) > 0
+
+
+def _measure_overlap(periods: Iterable[Period], from_s: float, to_s: float) -> float:
+    return sum(max(0.0, min(_get_end(period), to_s) - max(period.from_s, from_s)) for period in periods)

@@ -1,0 +1,1 @@
+"""The real command on the simulated cluster (testkit/simulation), held against what really happened."""

@@ -1,0 +1,121 @@
+"""Each row of the assessment has a store that fails it and one that passes, and its figures are true."""
+
+from functools import cache
+
+import pytest
+
+from splitbrain.harness.core.failures import FAILURES
+from testkit.simulation.comparison import ROUNDING_S, list_mismatches
+from testkit.simulation.running import assess
+from testkit.simulation.stores import START_S, STUCK_LINE, Store
+
+ROWS = [failure.name for failure in FAILURES]
+SOUND = Store(controller=True)
+CARELESS = Store(controller=True, waits_for_replicas=False, syncs=False, hands_over=False, keeps_primary=False)
+UNFENCED = Store(fences=False)
+STUCK_STANDBY = Store(rejoins=False)
+SINGLE = Store(nodes=1, syncs=False)
+SHARDED = Store(shards=2, waits_for_replicas=False)
+ONLY_STOPS = ("--nemesis", "assess,-kill,-partition,-pause,-power")
+
+FAILING = {
+    "replica-restart": STUCK_STANDBY,
+    "primary-stop": CARELESS,
+    "primary-kill": CARELESS,
+    "primary-isolation": CARELESS,
+    "primary-freeze": UNFENCED,
+    "controller-kill": CARELESS,
+    "power-cut": CARELESS,
+}
+
+
+@pytest.fixture(scope="module")
+def assessed(tmp_path_factory):
+    """Return a function that assesses a store, once."""
+
+    @cache
+    def assess_once(store):
+        words = () if store.rejoins else ONLY_STOPS  # each row that restarts a follower would wait for it
+        return assess(tmp_path_factory.mktemp("assessment"), store, *words)
+
+    return assess_once
+
+
+def assert_row_is_true(assessment, failure):
+    row, part = assessment.rows[failure], assessment.get_part(failure)
+    truth = part.truth
+    assert list_mismatches(part) == []
+    assert row.valid is not bool(truth.lost or truth.stuck)
+    assert row.lost == len(truth.lost)
+    assert row.not_recovered == [part.results.names[node] for node in truth.stuck]
+    (cost,) = [cost for cost in part.results.availability if cost.ops]
+    true_down_s = max((outage.to_s - outage.from_s for outage in truth.outages), default=0.0)
+    assert row.writes_down_s == pytest.approx(true_down_s, abs=cost.writes.precision_s + ROUNDING_S)
+    assert cost.writes.precision_s < 0.5, "a vague figure would fit any truth"
+    first_primaries = {term.node for term in truth.terms if term.from_s == 0}
+    successors = [part.results.names[term.node] for term in truth.terms if term.node not in first_primaries]
+    assert row.new_primary == next(iter(successors), "")
+
+
+def list_failed(assessment):
+    return [failure for failure, row in assessment.rows.items() if row.valid is not True]
+
+
+@pytest.mark.parametrize("failure", ROWS)
+def test_a_sound_store_passes(assessed, failure):
+    assert assessed(SOUND).rows[failure].valid is True
+    assert_row_is_true(assessed(SOUND), failure)
+
+
+@pytest.mark.parametrize("failure", ROWS)
+def test_a_store_fails(assessed, failure):
+    assert failure in FAILING, "name a store that fails this row; it may need a new switch in testkit/simulation/stores.py"
+    assessment = assessed(FAILING[failure])
+    assert (assessment.exit_code, assessment.rows[failure].valid) == (1, False)
+    assert_row_is_true(assessment, failure)
+
+
+def test_a_sound_store_is_valid_and_keeps_its_copy(assessed):
+    assessment = assessed(SOUND)
+    assert (assessment.exit_code, list(assessment.rows)) == (0, ROWS)
+    assert "a fresh start" not in assessment.printed
+    assert assessment.rows["replica-restart"].recovered_s >= START_S
+
+
+def test_a_row_begins_with_the_primary_that_the_last_one_left(assessed):
+    stop, kill = (assessed(SOUND).get_part(failure).truth.terms for failure in ("primary-stop", "primary-kill"))
+    assert stop[0].node != stop[-1].node == kill[0].node
+
+
+def test_only_a_freeze_exposes_a_store_without_fencing(assessed):
+    assert list_failed(assessed(UNFENCED)) == [failure for failure in ROWS if failure == "primary-freeze"]
+
+
+@pytest.mark.parametrize(
+    ("failure", "actions"),
+    [("primary-kill", ["Set waits_for_replicas"]), ("primary-isolation", ["Set waits_for_replicas"]), ("power-cut", ["Set syncs"])],
+)
+def test_the_fix_is_the_setting_that_lost_the_writes(assessed, failure, actions):
+    assert [fix.action for fix in assessed(CARELESS).get_part(failure).results.fixes] == actions
+
+
+def test_a_damaged_copy_is_replaced(assessed):
+    assessment = assessed(STUCK_STANDBY)
+    assert STUCK_LINE in assessment.printed
+    assert assessment.get_part("primary-stop").truth.stuck == []
+    assert list_failed(assessment) == ["replica-restart"]
+
+
+def test_a_single_server_has_no_rows_for_others(assessed):
+    assessment = assessed(SINGLE)
+    assert {part.failure for part in assessment.results.assessed.not_played} == {"replica-restart", "controller-kill"}
+    assert list_failed(assessment) == ["power-cut"]
+    for failure in assessment.rows:
+        assert_row_is_true(assessment, failure)
+
+
+def test_the_rows_of_two_shards_are_true(assessed):
+    assessment = assessed(SHARDED)
+    assert {"primary-kill", "primary-isolation"} <= set(list_failed(assessment))
+    for failure in assessment.rows:
+        assert_row_is_true(assessment, failure)
