@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -18,6 +19,7 @@ STARTED = pytest.StashKey[float]()
 
 def pytest_addoption(parser):
     parser.addoption("--ci", dest="tier", action="store_const", const=Tier.CI, help="the quick tests and CI's fixed set")
+    parser.addoption("--gate", dest="tier", action="store_const", const=Tier.GATE, help="also what else a release must pass")
     parser.addoption("--all", dest="tier", action="store_const", const=Tier.ALL, help="all tests")
     parser.addoption("--retry", action="store_true", help="only the tests that failed in the last run, if all of them may be retried")
     parser.addoption("--resume", metavar="FILE", help="note each outcome in this file, and leave out the tests that it has as passed")
@@ -119,12 +121,13 @@ class Runner:
 
 
 class Summary:
-    """Stores failures, and reports what was retried."""
+    """Stores failures, and reports what was retried or skipped."""
 
     def __init__(self, config):
         self.config = config
         self.earlier = read_failures(config) if config.option.retry else {}
         self.failures = {}
+        self.skip_reasons = Counter()
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionstart(self):
@@ -136,10 +139,12 @@ class Summary:
             pytest.exit("\n".join(["", *refused]) if refused else "no test failed in the last run, so none is retried", returncode=1)
 
     def pytest_collectreport(self, report):
+        self._count_skip(report)
         if report.failed:
             self.failures[report.nodeid] = retries.Failure(report.nodeid)
 
     def pytest_runtest_logreport(self, report):
+        self._count_skip(report)
         known = dict(report.user_properties)
         nodeid = known.get("id", report.nodeid)  # the report of a crashed worker has no id
         if report.failed:
@@ -153,8 +158,14 @@ class Summary:
         for name, failure in self.earlier.items():
             now = "failed again" if name in self.failures else "passed"
             write_line(f"retried: {name}: {now}; verdicts of the first try: {', '.join(map(str, failure.verdicts)) or 'none'}")
+        if self.skip_reasons and "s" not in terminalreporter.reportchars:
+            write_line(skips.summarize(self.skip_reasons))
         if is_quick_session(self.config):
-            write_line("only the quick tests were selected; --ci and --all select more")
+            write_line("only the quick tests were selected; --ci, --gate and --all select more")
+
+    def _count_skip(self, report):
+        if report.skipped and not hasattr(report, "wasxfail"):
+            self.skip_reasons[report.longrepr[2].removeprefix("Skipped: ")] += 1
 
     def _store_failures(self):
         if hasattr(self.config, "cache"):

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import re
 import traceback
+from collections import Counter
 
+MAX_SUMMARIZED_REASONS = 3
 ACCEPTED = (
     # cases of a parametrised test that do not apply
     "a map as a value is unusual in EDN",
@@ -28,6 +30,15 @@ ACCEPTED = (
 def is_accepted(reason: str) -> bool:
     """Return whether CI may skip a test for this reason."""
     return any(re.search(pattern, reason) for pattern in ACCEPTED)
+
+
+def summarize(reasons: Counter[str]) -> str:
+    """Return one line on the skipped tests, with the most common reasons."""
+    common = reasons.most_common(MAX_SUMMARIZED_REASONS)
+    clauses = [f"{count} × {reason}" for reason, count in common]
+    if others := reasons.total() - sum(count for _, count in common):
+        clauses.append(f"{others} × other reasons")
+    return f"skipped: {'; '.join(clauses)} (-rs lists them)"
 
 
 def find_missing_program(error: BaseException) -> str:

@@ -100,12 +100,19 @@ def test_a_missing_program_skips_a_test_except_in_ci(tmp_path, statement, outcom
     assert run_pytest(tmp_path, "--no-skips").returncode == 1
 
 
+def test_skips_take_one_line_that_counts_them_all(tmp_path):
+    write_suite(tmp_path, "@pytest.mark.parametrize('why', 'aaaabbbccde')\ndef test_it(why): pytest.skip(f'lacks {why}')")
+    (line,) = [line for line in run_pytest(tmp_path).stdout.splitlines() if "lacks" in line]
+    assert re.findall(r"\d+", line) == ["4", "3", "2", "2"]
+
+
 def list_passed(folder, *words):
     return re.findall(r"PASSED \S+::test_(\S+)", run_pytest(folder, "-rp", *words).stdout)
 
 
 IN_CI = ["timing", "external", "cluster", "docker_smoke", "slow_smoke"]
-MARKED = [*IN_CI, "docker", "kubernetes", "slow", "long", "cluster_slow"]
+IN_GATE = [*IN_CI, "slow", "external_slow", "docker_long_gate"]
+MARKED = [*IN_GATE, "docker", "kubernetes", "long", "slow_long", "cluster_slow", "docker_slow"]
 
 
 @pytest.mark.parametrize(
@@ -114,6 +121,7 @@ MARKED = [*IN_CI, "docker", "kubernetes", "slow", "long", "cluster_slow"]
         ("", ["timing"]),
         ("tests", ["timing"]),
         ("--ci", IN_CI),
+        ("--ci --gate", IN_GATE),
         ("--all", MARKED),
         ("tests/test_it.py", MARKED),
         ("--ci tests/test_it.py", IN_CI),

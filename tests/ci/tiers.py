@@ -12,7 +12,8 @@ import pytest
 class Tier(enum.IntEnum):
     QUICK = 1
     CI = 2
-    ALL = 3
+    GATE = 3
+    ALL = 4
 
 
 def list_markers(item: pytest.Item) -> set[str]:
@@ -23,8 +24,12 @@ def choose_tier(markers: Set[str]) -> Tier:
     """Return the first tier that includes a test with these markers."""
     if "smoke" in markers:
         return Tier.CI
-    if markers & {"docker", "kubernetes", "slow", "long"}:
+    if "gate" in markers:
+        return Tier.GATE
+    if markers & {"docker", "kubernetes", "long"}:
         return Tier.ALL
+    if "slow" in markers:
+        return Tier.ALL if "cluster" in markers else Tier.GATE
     if markers & {"cluster", "external"}:
         return Tier.CI
     return Tier.QUICK
