@@ -30,10 +30,10 @@ from splitbrain.checkers.exercised import MORE_LOAD_HINT, NEVER, find_workload_g
 from splitbrain.checkers.gaps import Gap
 from splitbrain.checkers.provoked import assume_declared, find_fault_gaps
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.check.timeline.failovers import find_all_failovers
 from splitbrain.harness.check.timeline.idle_faults import NOT_MEASURED, describe_idle_fault
-from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals
+from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.check.timeline.operator_commands import COMMAND, explain_untested_commands, list_commands
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.clusters.backends.crash_states import list_crash_states
 from splitbrain.harness.clusters.backends.damaged_files import damaged_in
 from splitbrain.harness.core.aliases import format_exclusions, format_name_list
@@ -75,7 +75,8 @@ class Coverage:
         """
         if not context.is_run:
             return Verdict(True)
-        intervals = fault_intervals(history)
+        timeline = context.get_timeline(history)
+        intervals = timeline.faults
         outside = _describe_other_services(context)
         counted, on_others = _separate_other_services(intervals, outside.get("apart", {}))
         faults = {kind: _summarize_fault_kind(kind, request, counted) for kind, request in sorted(context.faults.items())}
@@ -103,7 +104,7 @@ class Coverage:
         facts |= _omit_proxies(outside, context)
         if affected := _list_affected(intervals, facts.get("apart", ())):
             facts["apart_affected"] = affected
-        if moved := _find_primary_move(context):
+        if moved := _find_primary_move(timeline, context):
             facts["primary_moved"] = moved
         if idle_events:
             facts["idle_lines"] = [str(event.get("says")) for event in idle_events]
@@ -259,12 +260,14 @@ def _describe_cluster(context: CheckContext) -> str:
     return f"{cluster_event['cluster']}: {cluster_event['says']}" if "says" in cluster_event else str(cluster_event.get("cluster", ""))
 
 
-def _find_primary_move(context: CheckContext) -> dict[str, Any]:
+def _find_primary_move(timeline: Timeline, context: CheckContext) -> dict[str, Any]:
     """Return an attached system's primaries before and after the run, or {} if they are the same or the system ends with the run."""
     cluster = next((event for event in context.events if event.get("event") == "cluster"), {})
     attached = cluster.get("mode") == "attached" and not cluster.get("disposable")
-    primaries = [event["primaries"] for event in context.events if event.get("event") == "primary-changed"]
-    return {"before": primaries[0], "now": primaries[-1]} if attached and primaries and primaries[0] != primaries[-1] else {}
+    if not attached or not timeline.polls.seen:
+        return {}
+    before, now = timeline.polls.seen[0].primaries, timeline.polls.seen[-1].primaries
+    return {} if now <= before else {"before": sorted(before), "now": sorted(now)}  # the last poll may have missed a shard
 
 
 def _find_killed_phase(context: CheckContext) -> str:
@@ -357,7 +360,7 @@ def _find_gaps(
     """Return the conditions of the workload and the faults that the run did not meet."""
     if _find_killed_phase(context) or (declared is None and not context.requires):  # the run is incomplete, or follows a script
         return []
-    declared = declared or assume_declared(context)
+    declared = declared or assume_declared(history, context)
     return [*find_workload_gaps(declared.workload, history, context), *find_fault_gaps(declared, intervals, history, context)]
 
 
@@ -380,5 +383,5 @@ def _measure_strength(intervals: Sequence[FaultInterval], history: History, cont
     return {
         "ok_per_node_during": during,
         "contended_keys": count_contended_keys(history),
-        "primary_changes": len(find_all_failovers(context.events, intervals)),
+        "primary_changes": len(context.get_timeline(history).failover_times),
     }

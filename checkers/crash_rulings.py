@@ -31,14 +31,14 @@ class Ruling(Enum):
 
 
 FINDINGS = (Ruling.FINDING, Ruling.UNRESTARTED)
-_ORDERLY_FAULTS = {"membership": Ruling.LEAVING, "command": Ruling.STOPPING}
 
 
 def rule_on_ends(ends: Sequence[ProcessEnd], scene: CrashScene) -> Iterator[tuple[ProcessEnd, Ruling]]:
     """Yield each end with its ruling."""
     if not ends:
         return
-    orderly = {str(fault.invoked): _ORDERLY_FAULTS[fault.kind] for fault in scene.faults if fault.kind in _ORDERLY_FAULTS}
+    orderly = {str(fault.invoked): Ruling.LEAVING for fault in scene.faults if fault.impact.disk == "removed"}
+    orderly |= {str(fault.invoked): Ruling.STOPPING for fault in scene.faults if fault.impact.runs_command}
     for end, tokens in _pair_with_allowances(ends, scene.events):
         yield end, _rule(end, {orderly.get(token, Ruling.NOTHING) for token in tokens}, scene)
 

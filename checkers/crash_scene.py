@@ -11,9 +11,7 @@ from functools import cached_property
 from splitbrain.checkers.process_ends import BURST_NS, SECOND, Event
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.intervals import (
-    SILENCING_KINDS,
     FaultInterval,
-    fault_intervals,
     get_affected_nodes,
     get_struck_nodes,
 )
@@ -22,8 +20,6 @@ from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.history.history import History
 
-ENDING_KINDS = SILENCING_KINDS - {"pause"}  # the faults that end a node's processes
-DISCONNECTING_KINDS = SILENCING_KINDS | {"partition"}
 STARTING_NS = 10 * SECOND  # after a start, a process recovers its data and catches up
 NOTICING_NS = 5 * SECOND  # an application may find its connections broken only after the database is back
 NEARBY_NS = 2 * SECOND
@@ -44,7 +40,7 @@ class CrashScene:
     def faults(self) -> list[FaultInterval]:
         """The faults that were at least attempted."""
         try:
-            return [fault for fault in fault_intervals(self._history) if not fault.skipped]
+            return [fault for fault in self._context.get_timeline(self._history).faults if not fault.skipped]
         except HistoryError:  # other checkers report a damaged history, and a crash remains a crash
             return []
 
@@ -78,7 +74,7 @@ class CrashScene:
     def _endings(self) -> dict[str, list[FaultInterval]]:
         endings = defaultdict(list)
         for fault in self.faults:
-            if fault.kind in ENDING_KINDS:
+            if fault.impact.state == "down":
                 for node in get_affected_nodes(fault.value):
                     endings[node].append(fault)
         return endings
@@ -132,7 +128,7 @@ class CrashScene:
         """Return whether the application's database refused writes around this time, or a fault had taken one of its nodes away."""
         if _has_between(self._failed_probes, time - NOTICING_NS, time + SECOND):
             return True
-        return any(fault.kind in DISCONNECTING_KINDS and _overlaps(fault, time - NOTICING_NS, time) for fault in self._database_faults)
+        return any(fault.impact.state and _overlaps(fault, time - NOTICING_NS, time) for fault in self._database_faults)
 
     def find_last_fault(self, node: str, time: int) -> FaultInterval | None:
         """Return the fault from which the node was still starting, or else the one on it that began or was lifted last.

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from splitbrain.checkers.exercised import MORE_LOAD_HINT, NEVER, has_fixed_load, nodes_without_final
 from splitbrain.checkers.gaps import Gap
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.check.timeline.intervals import SILENCING_KINDS, FaultInterval, get_struck_nodes
+from splitbrain.harness.check.timeline.intervals import FaultInterval, get_struck_nodes
 from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.core.protocols.checker_spec import Require
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions
@@ -53,7 +53,7 @@ def _surrounds_total_outage(history: History, context: CheckContext, require: Re
     if len(faults) != 1:
         return False
     fault = faults[0]
-    if fault.kind not in SILENCING_KINDS or not fault.in_place or fault.end is None:
+    if not fault.impact.silences or not fault.in_place or fault.end is None:
         return False
     if not context.servers or not get_struck_nodes(fault.value).issuperset(context.servers):
         return False

@@ -20,7 +20,7 @@ from splitbrain.checkers.crash_rulings import FINDINGS
 from splitbrain.checkers.crashes import CrashEvidence
 from splitbrain.harness.check.final_reads.final_wait import FINAL_CUT_EVENT
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals, format_fault_phrase, get_struck_nodes
+from splitbrain.harness.check.timeline.intervals import FaultInterval, format_fault_phrase, get_struck_nodes
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
 from splitbrain.harness.core.overload import OVERLOAD_HINT, is_wait_spoiled
@@ -107,22 +107,19 @@ def _find_crash_reason(node: str, history: History, context: CheckContext) -> st
         evidence = CrashEvidence(history, context)
     except HistoryError:  # other checkers report that
         return ""
-    rejoins = [event["time"] for event in context.events if event.get("event") == "rejoined" and event["node"] == node]
-    ends = [end for end in evidence.list_ends(*FINDINGS) if end.node == node and end.time > max(rejoins, default=0)]
+    rejoined = context.get_timeline(history).find_last_rejoin(node)
+    ends = [end for end in evidence.list_ends(*FINDINGS) if end.node == node and end.time > rejoined]
     reason = evidence.explain(ends[-1]).reason if ends else None
     return "" if reason is None else reason.quote
 
 
 def _find_breaking_fault(node: str, noticed_after: int | None, history: History, context: CheckContext) -> FaultInterval | None:
     """Return the fault after which the node was never seen to serve. One that singled it out goes before one that it only took part in."""
-    unanswered: list[int] = []
-    for event in context.events:
-        if event.get("event") == "rejoining" and node in event["nodes"]:
-            unanswered.append(event["of"])
-        elif event.get("event") == "rejoined" and event["node"] == node:
-            unanswered.clear()
+    timeline = context.get_timeline(history)
+    rejoined = timeline.find_last_rejoin(node)
+    unanswered = {absence.injection for absence in timeline.list_absences(node) if absence.rejoined is None and absence.since >= rejoined}
     try:
-        faults = [fault for fault in fault_intervals(history) if fault.invoked in unanswered or fault.invoked == noticed_after]
+        faults = [fault for fault in timeline.faults if fault.invoked in unanswered or fault.invoked == noticed_after]
     except HistoryError:  # other checkers report that
         return None
     if not faults:

@@ -14,8 +14,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from splitbrain.checkers.exercised import NEVER
 from splitbrain.checkers.gaps import Gap, describe_gap
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.check.timeline.failovers import find_all_failovers, may_hide_failovers
 from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Failover, FaultCondition, Interruption, Progress, Recovery
 from splitbrain.harness.history.history import History
@@ -25,9 +25,9 @@ MIN_FAILOVER_TIMES = 2.0  # if no primary can be observed, a fault must last thi
 Faults = Mapping[str, Sequence[FaultInterval]]
 
 
-def assume_declared(context: CheckContext) -> DeclaredConditions:
+def assume_declared(history: History, context: CheckContext) -> DeclaredConditions:
     """Return the conditions for a run that recorded none: a failover, if its system had a primary and several nodes."""
-    elections = len(context.nodes) > 1 and any(event.get("event") == "primary-changed" for event in context.events)
+    elections = len(context.nodes) > 1 and bool(context.get_timeline(history).polls.seen)
     return DeclaredConditions(faults={kind: [Failover()] for kind in ("partition", "kill", "pause", "stop")}, elections=elections)
 
 
@@ -41,8 +41,7 @@ def find_fault_gaps(
             faults.setdefault(interval.kind, []).append(interval)
     goals = [(kind, goal) for kind in sorted(faults) for goal in declared.faults.get(kind, ())]
     if declared.elections and (failover_goals := {kind: goal for kind, goal in goals if isinstance(goal, Failover)}):
-        failovers = find_all_failovers(context.events, intervals)
-        yield from _find_failover_gaps(failover_goals, faults, failovers, declared.failover_hint, context)
+        yield from _find_failover_gaps(failover_goals, faults, declared.failover_hint, context.get_timeline(history))
     for kind, goal in goals:
         if text := _describe_unmet(goal, kind, faults[kind], history, context):
             yield describe_gap(text, goal.hint, goal.essential)
@@ -51,16 +50,15 @@ def find_fault_gaps(
         yield describe_gap(f"no fault affected the services that the clients' nodes connect to: {', '.join(sorted(backends))}")
 
 
-def _find_failover_gaps(
-    goals: Mapping[str, Failover], faults: Faults, failovers: Sequence[int], hint: str, context: CheckContext
-) -> Iterator[Gap]:
+def _find_failover_gaps(goals: Mapping[str, Failover], faults: Faults, hint: str, timeline: Timeline) -> Iterator[Gap]:
     """Yield a gap if the faults caused no failover, or else one for each kind that needs its own failover and had none.
 
-    `goals` and `faults` are by kind of fault. `failovers` has the times at which the primary changed, ascending.
+    `goals` and `faults` are by kind of fault.
     """
-    failover_s = next((float(event["T"]) for event in context.events if event.get("event") == "failover"), 0.0)
+    failovers = timeline.failover_times
+    failover_s = next((float(event["T"]) for event in timeline.events if event.get("event") == "failover"), 0.0)
     needed_s = MIN_FAILOVER_TIMES * failover_s
-    is_primary_observable = any(event.get("event") == "primary-changed" for event in context.events)
+    is_primary_observable = bool(timeline.polls.seen)
     first_fault_start = min(span.start for kind in goals for span in faults[kind])
 
     def is_met(kinds: Sequence[str], own: bool) -> bool:
@@ -87,7 +85,7 @@ def _find_failover_gaps(
             if is_primary_observable
             else f"{longest}, which may be too short, since a failover can take {needed_s:g} s"
         )
-        if may_hide_failovers(context.events):
+        if timeline.may_hide_failovers:
             text = f"several nodes lead at once, so a failover{during} could not be confirmed"
         own_hint = next((goals[kind].hint for kind in kinds if goals[kind].hint), "")
         yield describe_gap(text, own_hint or hint, any(goals[kind].essential for kind in kinds))

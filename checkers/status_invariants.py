@@ -17,7 +17,6 @@ import msgspec
 from splitbrain.checkers.status_series import NodeSeries, Series, divide_samples, get_boot
 from splitbrain.harness.check.interface.inside import BROKEN_INVARIANT, STATUS_RUN
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.check.timeline.intervals import fault_intervals
 from splitbrain.harness.core.protocols.status import BOOT, GROUP, RULES_EVENT, Declared, Rule, StatusSample, explain_wrong_type
 from splitbrain.harness.core.util.formatting import format_count, shorten
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
@@ -51,7 +50,7 @@ class StatusInvariants:
         """Return the verdict. Facts: {"samples", "unanswered", "rules": {name: {"comparisons", "violations"}}, "not_exercised"}."""
         declarations = (msgspec.convert(event, Declared) for event in context.events if event["event"] == RULES_EVENT)
         declared, samples = next(declarations, Declared([])), context.statuses.records
-        series = divide_samples(samples, fault_intervals(history), context.events)
+        series = divide_samples(samples, context.get_timeline(history).faults, context.events)
         answered = sum(sample.status is not None for sample in samples)
         facts: dict[str, Any] = {"samples": answered, "unanswered": len(samples) - answered, "rules": {}}
         anomalies, doubts, count = [], _list_missing_samples(declared, context), 0

@@ -18,16 +18,10 @@ from itertools import groupby
 from typing import Any, NamedTuple
 
 from splitbrain.harness.check.safeguards.discarded_data import DATA_DISCARDED, REPORT_DELAY_NS
-from splitbrain.harness.check.timeline.causes import get_effect
 from splitbrain.harness.check.timeline.intervals import FaultInterval, format_fault_phrase, get_affected_nodes
 from splitbrain.harness.core.protocols.status import BOOT, StatusSample
 
 Series = list[StatusSample]
-# By the `effect` of a fault. One that is in neither set, such as a user's command, may have done anything to any node.
-HARMLESS_EFFECTS = frozenset({"links", "flap", "reset", "shape", "dns", "clients", "clock", "pause"})
-HARMLESS_EFFECTS |= {"disk:slow", "limit:cpu", "limit:scheduling", "maintenance"}
-RESTARTING_EFFECTS = frozenset({"process", "version", "delete", "limit:memory", "limit:fds"})
-RESTARTING_EFFECTS |= {"disk:power", "disk:eio", "disk:full", "disk:call"}
 
 
 class Interruption(NamedTuple):
@@ -74,18 +68,17 @@ def divide_samples(samples: Iterable[StatusSample], faults: Sequence[FaultInterv
 def _iter_fault_interruptions(faults: Sequence[FaultInterval]) -> Iterator[Interruption]:
     """Yield the interruptions by faults. One that was not verified may have had its effect all the same."""
     for fault in faults:
-        effect = get_effect(fault)
-        if fault.skipped or effect in HARMLESS_EFFECTS or effect.partition(":")[0] in HARMLESS_EFFECTS:
+        if fault.skipped:
             continue
-        nodes, end = get_affected_nodes(fault.value), math.inf if fault.end is None else fault.end
-        if effect in RESTARTING_EFFECTS:
-            yield Interruption(nodes, fault.start, end)
-        elif effect == "membership":
-            yield Interruption(nodes, fault.start, end, loses_disk=True)
-        elif effect == "disk:damage":  # the damage stays
-            yield Interruption(nodes, fault.start, math.inf, True, f"the {format_fault_phrase(fault)}")
-        else:
+        impact, nodes, end = fault.impact, get_affected_nodes(fault.value), math.inf if fault.end is None else fault.end
+        if impact.is_unknown:
             yield Interruption(frozenset(), fault.start, end, True, f"the {format_fault_phrase(fault)}")
+        elif impact.disk == "damaged":  # the damage stays
+            yield Interruption(nodes, fault.start, math.inf, True, f"the {format_fault_phrase(fault)}")
+        elif impact.disk == "removed":
+            yield Interruption(nodes, fault.start, end, loses_disk=True)
+        elif impact.crashes or impact.may_crash or impact.state == "down":
+            yield Interruption(nodes, fault.start, end)
 
 
 def _iter_event_interruptions(events: Sequence[Mapping[str, Any]]) -> Iterator[Interruption]:

@@ -14,13 +14,13 @@ from __future__ import annotations
 from typing import Any, ClassVar
 
 from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.timeline.impacts import read_impact
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.history.history import History
 
 DAMAGED, UNREADABLE = "damaged-value", "unreadable-store"
 MEANS = {DAMAGED: "the store returned garbage, or part of an atomic write", UNREADABLE: "the store could not be read after a crash"}
-CRASHES = ("kill", "power")
 MAX_ANOMALIES = 8
 
 
@@ -42,7 +42,8 @@ class StoredValues:
             if not op.is_client:
                 has_faults = has_faults or op.f != "heal"
                 if op.type == OK and op.f != "heal":
-                    was_crashed = op.f in CRASHES or (was_crashed and op.f not in ("io_error", "disk_full", "fds", "memory"))
+                    impact = read_impact(op.f, op.value)
+                    was_crashed = impact.crashes or (was_crashed and not impact.may_crash)  # a store may refuse to work without resources
             elif op.type == INVOKE:
                 continue
             elif context.is_run and not has_faults and (problem := ext.get("unreadable") or next(iter(ext.get("damaged", ())), "")):

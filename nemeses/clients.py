@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Interru
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.link_quality import PAIRS
 from splitbrain.nemeses.shared.outcomes import proved, undone
 from splitbrain.nemeses.shared.partition_shapes import one_way
@@ -33,6 +34,7 @@ class Clients(Fault):
     name: ClassVar[str] = "clients"
     effect: ClassVar[str] = EFFECT
     consequences: ClassVar = (Consequence.CUTS_CLIENTS,)
+    impact: ClassVar = Impact()
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Interruption(),)
     title: ClassVar[str] = "clients cannot reach nodes: requests, responses or both are dropped"
     options: ClassVar = {"lost": Option("both", "which messages are lost", ("both", "requests", "answers")), "pairs": PAIRS}

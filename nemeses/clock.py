@@ -23,6 +23,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Progres
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import ClockChange, FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 SHAPES = ("bump", "drift", "strobe", "reset")
@@ -35,6 +36,7 @@ class Clock(Fault):
     name: ClassVar[str] = "clock"
     effect: ClassVar[str] = "clock"
     consequences: ClassVar = (Consequence.SKEWS_CLOCK, Consequence.ISOLATES_NODE)
+    impact: ClassVar = Impact()
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "a service's wall clock is skewed: bump, drift, strobe, reset"
     options: ClassVar = {

@@ -30,6 +30,7 @@ from splitbrain.harness.core.protocols.cluster import Cluster, Completed
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.node_changes import choose_basis
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util.command_output import find_last_message
@@ -48,6 +49,7 @@ class Command(Fault):
     name: ClassVar[str] = "command"
     effect: ClassVar[str] = "command"
     consequences: ClassVar = (Consequence.UNKNOWN,)
+    impact: ClassVar = Impact(runs_command=True, is_unknown=True)
     title: ClassVar[str] = "your own shell command, run in a node or on this machine; only in schedules"
     options: ClassVar = {
         "run": Option("", "the shell command"),

@@ -20,6 +20,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Progres
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.link_quality import LINK_OPTIONS, degrade_links, sample_links
 from splitbrain.nemeses.shared.outcomes import undone
 
@@ -30,6 +31,7 @@ class Delay(Fault):
     name: ClassVar[str] = "delay"
     effect: ClassVar[str] = "shape:delay"
     consequences: ClassVar = (Consequence.ISOLATES_NODE,)
+    impact: ClassVar = Impact()
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "packets are delayed: latency and jitter"
     options: ClassVar = {

@@ -19,6 +19,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Recover
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.node_by_node import delete_pods
 
 
@@ -28,6 +29,7 @@ class Delete(Fault):
     name: ClassVar[str] = "delete"
     effect: ClassVar[str] = "delete"
     consequences: ClassVar = (Consequence.REPLACES_NODE, Consequence.ENDS_PROCESS)
+    impact: ClassVar = Impact(state="down", crashes=True, is_staggered=True)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "pods are deleted, and replaced by their controller (Kubernetes only)"
     options: ClassVar = {"grace": Option("10s", "time from SIGTERM to SIGKILL", bounds=(1, 30), is_time=True)}

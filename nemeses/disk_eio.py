@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Recover
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
 
 
@@ -31,6 +32,7 @@ class DiskEio(Fault):
     name: ClassVar[str] = "disk_eio"
     effect: ClassVar[str] = "disk:eio"
     consequences: ClassVar = (Consequence.DAMAGES_FILES, Consequence.DROPS_UNSYNCED, Consequence.ENDS_PROCESS)
+    impact: ClassVar = Impact(may_crash=True, disk="failing")
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "the disk fails: I/O errors (EIO) until the fault ends"
     options: ClassVar = {"journal": Option("lost", "whether the file system's journal survives", ("lost", "written"))}

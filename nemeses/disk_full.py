@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Recover
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
 
 
@@ -31,6 +32,7 @@ class DiskFull(Fault):
     name: ClassVar[str] = "disk_full"
     effect: ClassVar[str] = "disk:full"
     consequences: ClassVar = (Consequence.DAMAGES_FILES, Consequence.ENDS_PROCESS)
+    impact: ClassVar = Impact(may_crash=True, disk="failing")
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "the disk is full: no space left on device"
     options: ClassVar = {"left_bytes": Option(4096, "space that is left at first; the default is one block of a log", bounds=(0, 1e12))}

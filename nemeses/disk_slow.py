@@ -21,6 +21,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Progres
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
 
 
@@ -30,6 +31,7 @@ class DiskSlow(Fault):
     name: ClassVar[str] = "disk_slow"
     effect: ClassVar[str] = "disk:slow"
     consequences: ClassVar = (Consequence.ISOLATES_NODE,)
+    impact: ClassVar = Impact()
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "the disk is slow: throughput and IOPS are limited"
     options: ClassVar = {

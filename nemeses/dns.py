@@ -20,6 +20,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Progres
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 
@@ -29,6 +30,7 @@ class Dns(Fault):
     name: ClassVar[str] = "dns"
     effect: ClassVar[str] = "dns"
     consequences: ClassVar = (Consequence.ISOLATES_NODE,)
+    impact: ClassVar = Impact()
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "DNS lookups fail in a node"
     everywhere: ClassVar[bool] = True  # applies to all nodes if none is selected

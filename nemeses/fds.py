@@ -24,6 +24,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Recover
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.outcomes import undone
 from splitbrain.nemeses.shared.resource_limits import apply_limit, sample_selector
 
@@ -34,6 +35,7 @@ class Fds(Fault):
     name: ClassVar[str] = "fds"
     effect: ClassVar[str] = "limit:fds"
     consequences: ClassVar = (Consequence.ENDS_PROCESS, Consequence.ISOLATES_NODE)
+    impact: ClassVar = Impact(may_crash=True)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "a node runs out of file descriptors: it cannot open files or connections"
     options: ClassVar = {"left": Option(0, "descriptors that may still be opened", bounds=(0, 1e6))}

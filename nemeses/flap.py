@@ -21,6 +21,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Progres
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.link_quality import LINK_OPTIONS, affected_pairs
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
@@ -34,6 +35,7 @@ class Flap(Fault):
     name: ClassVar[str] = "flap"
     effect: ClassVar[str] = "flap"
     consequences: ClassVar = (Consequence.ISOLATES_NODE,)
+    impact: ClassVar = Impact(disconnects=True)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "links go down and up repeatedly"
     options: ClassVar = {

@@ -27,6 +27,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Recover
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, SYNC_CALLS, CallPattern, Hit, Point, describe_call
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.nemeses.shared.outcomes import proved, undone
@@ -47,6 +48,7 @@ class IoError(Fault):
     name: ClassVar[str] = "io_error"
     effect: ClassVar[str] = FAILED_CALL_EFFECT
     consequences: ClassVar = (Consequence.DAMAGES_FILES, Consequence.DROPS_UNSYNCED, Consequence.ENDS_PROCESS)
+    impact: ClassVar = Impact(may_crash=True, disk="failing")
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "one write or fsync fails with EIO or ENOSPC; the node is restarted when the fault ends"
     options: ClassVar = {

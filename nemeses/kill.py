@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.conditions import Failover, FaultConditio
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.outcomes import proved, undone
 from splitbrain.nemeses.shared.stalls import STALL_BOUNDS_S, crash_stalled
 
@@ -32,6 +33,7 @@ class Kill(Fault):
     name: ClassVar[str] = "kill"
     effect: ClassVar[str] = "process"
     consequences: ClassVar = (Consequence.ENDS_PROCESS,)
+    impact: ClassVar = Impact(state="down", crashes=True)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Failover(), Recovery())
     title: ClassVar[str] = "services are killed (SIGKILL), and restarted when the fault ends"
     options: ClassVar = {"stall": Option(None, "how long one busy thread is held before the kill", bounds=STALL_BOUNDS_S, is_time=True)}

@@ -18,6 +18,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Progres
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.link_quality import CHANCE_OPTIONS, LINK_OPTIONS, degrade_links, sample_links
 from splitbrain.nemeses.shared.outcomes import undone
 
@@ -28,6 +29,7 @@ class Loss(Fault):
     name: ClassVar[str] = "loss"
     effect: ClassVar[str] = "shape:loss"
     consequences: ClassVar = (Consequence.ISOLATES_NODE,)
+    impact: ClassVar = Impact()
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "some packets are lost"
     options: ClassVar = CHANCE_OPTIONS | LINK_OPTIONS

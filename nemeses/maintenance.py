@@ -25,6 +25,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Recover
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, UndoEvidence
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.maintenance import Action
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.util.user_code import call_hook
@@ -39,6 +40,7 @@ class Maintenance(Fault):
     name: ClassVar[str] = "maintenance"
     effect: ClassVar[str] = "maintenance"
     consequences: ClassVar = (Consequence.UNKNOWN,)  # a compaction, for example, discards the history of the owner's keys too
+    impact: ClassVar = Impact()
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "one of the target's actions starts, such as a snapshot or a transfer of leadership"
     options: ClassVar = {"action": Option("", "the name of the action; by default they take turns")}

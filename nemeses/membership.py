@@ -29,6 +29,7 @@ from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Launch
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.node_changes import Basis
 from splitbrain.harness.core.protocols.optional import MembershipDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import ContainerMembership, Node, Target
@@ -49,6 +50,7 @@ class Membership(Fault):
     name: ClassVar[str] = "membership"
     effect: ClassVar[str] = "membership"
     consequences: ClassVar = (Consequence.REPLACES_NODE, Consequence.ENDS_PROCESS)
+    impact: ClassVar = Impact(crashes=True, disk="removed")
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "a node leaves the cluster, and joins again as a new member without data"
     options: ClassVar = {

@@ -23,6 +23,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Recover
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.outcomes import undone
 from splitbrain.nemeses.shared.resource_limits import apply_limit, sample_selector
 
@@ -35,6 +36,7 @@ class Memory(Fault):
     name: ClassVar[str] = "memory"
     effect: ClassVar[str] = "limit:memory"
     consequences: ClassVar = (Consequence.ENDS_PROCESS, Consequence.ISOLATES_NODE)
+    impact: ClassVar = Impact(may_crash=True)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "a node's memory is limited to a few megabytes more than it already uses"
     options: ClassVar = {"headroom": Option(4.0, "megabytes above the usage at the start", bounds=(0, 1e7))}

@@ -24,6 +24,7 @@ from splitbrain.harness.core.protocols.conditions import Failover, FaultConditio
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.schedule.client_sides import CLIENT_SIDES, EVERYWHERE, OTHERS, OWN, TARGET, add_clients, mirror_for_clients
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 from splitbrain.nemeses.shared import partition_shapes
@@ -41,6 +42,7 @@ class Partition(Fault):
     name: ClassVar[str] = "partition"
     effect: ClassVar[str] = "links"
     consequences: ClassVar = (Consequence.ISOLATES_NODE,)
+    impact: ClassVar = Impact(state="isolated", disconnects=True)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Failover(own=True), Progress())
     title: ClassVar[str] = "network partition between nodes: split, one-way, bridge, ring, ..."
     options: ClassVar = {

@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.conditions import Failover, FaultConditio
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 
@@ -31,6 +32,7 @@ class Pause(Fault):
     name: ClassVar[str] = "pause"
     effect: ClassVar[str] = "pause"
     consequences: ClassVar = (Consequence.ISOLATES_NODE,)
+    impact: ClassVar = Impact(state="paused", disconnects=True)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Failover(), Recovery())
     title: ClassVar[str] = "processes are paused (SIGSTOP), and resumed when the fault ends"
 

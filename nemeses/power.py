@@ -35,6 +35,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Recover
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.schedule.random_values import alternatives
 from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
 from splitbrain.nemeses.shared.stalls import STALL_BOUNDS_S, crash_stalled
@@ -48,6 +49,7 @@ class Power(Fault):
     name: ClassVar[str] = "power"
     effect: ClassVar[str] = "disk:power"
     consequences: ClassVar = (Consequence.DROPS_UNSYNCED, Consequence.ENDS_PROCESS)
+    impact: ClassVar = Impact(state="down", crashes=True, disk="unsynced")
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "power loss: unsynced writes are lost; nodes are restarted when the fault ends"
     options: ClassVar = {

@@ -20,6 +20,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Progres
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.link_quality import LINK_OPTIONS, degrade_links, sample_links
 from splitbrain.nemeses.shared.outcomes import undone
 
@@ -30,6 +31,7 @@ class Rate(Fault):
     name: ClassVar[str] = "rate"
     effect: ClassVar[str] = "shape:rate"
     consequences: ClassVar = (Consequence.ISOLATES_NODE,)
+    impact: ClassVar = Impact()
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "the bandwidth of links is limited"
     options: ClassVar = {"kbit": Option(1000, "kbit/s on each link", bounds=(1, 1e8)), **LINK_OPTIONS}

@@ -21,6 +21,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Recover
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.link_quality import LINK_OPTIONS, sample_links, select_links
 from splitbrain.nemeses.shared.outcomes import proved
 
@@ -31,6 +32,7 @@ class Reset(Fault):
     name: ClassVar[str] = "reset"
     effect: ClassVar[str] = "reset"
     consequences: ClassVar = (Consequence.ISOLATES_NODE,)
+    impact: ClassVar = Impact()
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "TCP connections between nodes are reset"
     options: ClassVar = LINK_OPTIONS

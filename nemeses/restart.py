@@ -18,6 +18,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Recover
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.outcomes import proved
 
 
@@ -27,6 +28,7 @@ class Restart(Fault):
     name: ClassVar[str] = "restart"
     effect: ClassVar[str] = "process"
     consequences: ClassVar = (Consequence.ENDS_PROCESS,)
+    impact: ClassVar = Impact(state="down", crashes=True)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "services are killed (SIGKILL) and restarted immediately"
     instant: ClassVar[bool] = True  # complete when `inject` returns, so there is nothing to heal

@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Recover
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.node_by_node import TURN_OPTIONS, count_turn_seconds, restart_in_turn
 
 
@@ -31,6 +32,7 @@ class Rolling(Fault):
     name: ClassVar[str] = "rolling"
     effect: ClassVar[str] = "process"
     consequences: ClassVar = (Consequence.ENDS_PROCESS,)
+    impact: ClassVar = Impact(crashes=True)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "rolling restart: one node at a time, each after the previous one is serving again"
     options: ClassVar = {"by": Option("stop", "how a node is taken down", ("stop", "kill", "delete")), **TURN_OPTIONS}

@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Progres
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.outcomes import undone
 from splitbrain.nemeses.shared.resource_limits import apply_limit
 
@@ -32,6 +33,7 @@ class Scheduling(Fault):
     name: ClassVar[str] = "scheduling"
     effect: ClassVar[str] = "limit:scheduling"
     consequences: ClassVar = (Consequence.ISOLATES_NODE,)
+    impact: ClassVar = Impact()
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "thread priorities of a node are randomized several times a second"
     options: ClassVar = {

@@ -23,6 +23,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Progres
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.outcomes import undone
 from splitbrain.nemeses.shared.resource_limits import apply_limit, sample_selector
 
@@ -33,6 +34,7 @@ class SlowCpu(Fault):
     name: ClassVar[str] = "slow_cpu"
     effect: ClassVar[str] = "limit:cpu"
     consequences: ClassVar = (Consequence.ISOLATES_NODE,)
+    impact: ClassVar = Impact()
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Progress(),)
     title: ClassVar[str] = "a node's processes are limited to a few percent of one CPU"
     options: ClassVar = {"percent": Option(5.0, "percent of one CPU for all processes of a node", bounds=(0.1, 100))}

@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.conditions import Failover, FaultConditio
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.node_by_node import MAX_STEP_S, choose_grace_s
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
@@ -32,6 +33,7 @@ class Stop(Fault):
     name: ClassVar[str] = "stop"
     effect: ClassVar[str] = "process"
     consequences: ClassVar = (Consequence.ENDS_PROCESS,)
+    impact: ClassVar = Impact(state="down", crashes=True)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Failover(), Recovery())
     title: ClassVar[str] = "services are stopped gracefully (SIGTERM), and restarted when the fault ends"
     options: ClassVar = {

@@ -19,7 +19,15 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Recover
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.damage import DAMAGE_OPTIONS, byte_range_error, fixed_minority, inject_damage, restart_damaged
+from splitbrain.harness.core.protocols.impact import Impact
+from splitbrain.nemeses.shared.damage import (
+    DAMAGE_OPTIONS,
+    byte_range_error,
+    describe_damage,
+    fixed_minority,
+    inject_damage,
+    restart_damaged,
+)
 
 
 class Truncate(Fault):
@@ -38,6 +46,10 @@ class Truncate(Fault):
     def nonsense(self, params: Mapping[str, Any]) -> str:
         """Return an error message if the byte range is empty, otherwise an empty string."""
         return byte_range_error(params)
+
+    def get_impact(self, params: Mapping[str, Any]) -> Impact:
+        """Return the impact, which depends on whether the nodes are killed first."""
+        return describe_damage(params)
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose the same minority of nodes every time, and a length from part of one log entry to many entries."""

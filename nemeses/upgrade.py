@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.conditions import FaultCondition, Recover
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.node_changes import IMAGE_NEED, NodeEditor, Replacement, choose_basis
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.nemeses.shared.node_by_node import PROMISED, TURN_OPTIONS, count_turn_seconds, restart_in_turn
@@ -33,6 +34,7 @@ class Upgrade(Fault):
     name: ClassVar[str] = "upgrade"
     effect: ClassVar[str] = "version"
     consequences: ClassVar = (Consequence.REPLACES_NODE, Consequence.ENDS_PROCESS)
+    impact: ClassVar = Impact(crashes=True)
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "nodes are restarted with another version of the system, on the same data"
     options: ClassVar = {

@@ -10,10 +10,10 @@ Only these names are public and stable. Every module below `splitbrain` is priva
     invariants   over the status of a target's nodes: NeverDecreases, OneVotePerTerm, OneLeaderPerTerm, SameStateAtIndex; your own: Holds,
                  HoldsOverTime; their base class: StatusInvariant
     a workload   Workload, WorkloadContext, Completion, Require, CheckerSpec, Op, on_every_node, insist; modules: capabilities, generators
-    a fault      Fault, Consequence, Outcome, View, FaultPlane, ClockChange, proved, undone, Unsupported
+    a fault      Fault, Consequence, Impact, Outcome, View, FaultPlane, ClockChange, proved, undone, Unsupported
     conditions   what a run must exercise, for a workload: Overlap, ReadAfterWrite, FinalRead; for a fault: Failover, Recovery, Progress,
                  Interruption
-    a checker    Invariant, Act, Anomaly; for full control Checker, CheckContext, History, Verdict, Model, Seen
+    a checker    Invariant, Act, Anomaly; for full control Checker, CheckContext, Timeline, History, Verdict, Model, Seen
     a format     Format, for histories in your own file format
     a report     Panel, RunData, RunFaults: what a report shows beside the verdict
     tests        run, check: the commands as functions, which return Judged; see docs/guides/pytest-and-ci.md
@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.check.interface.protocol import Checker as Checker
     from splitbrain.harness.check.interface.protocol import Model as Model
     from splitbrain.harness.check.timeline.causes import RunFaults as RunFaults
+    from splitbrain.harness.check.timeline.timeline import Timeline as Timeline
     from splitbrain.harness.core import generators as generators
     from splitbrain.harness.core.errors import Compacted as Compacted
     from splitbrain.harness.core.errors import Definite as Definite
@@ -70,6 +71,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.fault import View as View
     from splitbrain.harness.core.protocols.fault_backend import ClockChange as ClockChange
     from splitbrain.harness.core.protocols.fault_backend import FaultPlane as FaultPlane
+    from splitbrain.harness.core.protocols.impact import Impact as Impact
     from splitbrain.harness.core.protocols.maintenance import UnsweptAction as UnsweptAction
     from splitbrain.harness.core.protocols.promise import OBJECTS as OBJECTS
     from splitbrain.harness.core.protocols.promise import TRANSACTIONS as TRANSACTIONS
@@ -127,6 +129,7 @@ _HOME = {
     "Compacted": "splitbrain.harness.core.errors",
     "Completion": "splitbrain.harness.core.protocols.workload",
     "Consequence": "splitbrain.harness.core.protocols.consequences",
+    "Impact": "splitbrain.harness.core.protocols.impact",
     "Container": "splitbrain.harness.core.protocols.containers",
     "Definite": "splitbrain.harness.core.errors",
     "Embedded": "splitbrain.targets.embedded",
@@ -168,6 +171,7 @@ _HOME = {
     "Risk": "splitbrain.harness.core.fixes",
     "RunData": "splitbrain.harness.report.panel",
     "RunFaults": "splitbrain.harness.check.timeline.causes",
+    "Timeline": "splitbrain.harness.check.timeline.timeline",
     "SameStateAtIndex": "splitbrain.harness.core.protocols.status",
     "Scenario": "splitbrain.harness.scenarios.scenario",
     "Seen": "splitbrain.harness.history.seen",

@@ -3,6 +3,7 @@
 from xml.etree.ElementTree import fromstring
 
 from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.page.finding import build_finding
@@ -26,7 +27,7 @@ def check(checker, history, expected="", path="history.jsonl", **context):
 
 def draw(anomaly, history, results, events=()):
     """Return an anomaly's picture as a tree. Parsing it as XML proves that it is well formed."""
-    return fromstring(f"<div>{build_finding(anomaly, history, results, events).picture}</div>")
+    return fromstring(f"<div>{build_finding(anomaly, Timeline(history, events), results).picture}</div>")
 
 
 def select(tree, css, tag=None):

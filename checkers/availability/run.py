@@ -11,9 +11,7 @@ from splitbrain.checkers.availability.silences import list_silences
 from splitbrain.checkers.availability.spans import NEVER, SECOND, Span, join_spans
 from splitbrain.checkers.crashes import list_crashes
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.check.timeline.episodes import list_plays
-from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals
-from splitbrain.harness.check.timeline.primary_terms import find_primary_terms, list_primaries_at
+from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.service import WRITES_HELD
 from splitbrain.harness.core.urls import URL_CLUSTER
@@ -30,23 +28,23 @@ class Run:
         self.events: dict[str, list[dict[str, Any]]] = defaultdict(list)
         for event in context.events:
             self.events[event["event"]].append(event)
-        intervals = fault_intervals(history)
+        self.timeline = context.get_timeline(history)
+        intervals = self.timeline.faults
         failed = {call.invoke.index for call in history.calls(nemesis=True) if call.outcome == FAIL}
         without_effect = failed - {fault.invoked for fault in intervals if fault.evidence.get("ran") or fault.is_forced_stop}
         self.faults = [fault for fault in intervals if not fault.skipped and fault.invoked not in without_effect]
-        self.plays = list_plays(self.faults, context.events)
-        self.terms = find_primary_terms(context.events, intervals)
+        self.plays = self.timeline.plays
+        self.terms = self.timeline.terms
         self.node_count = len(self.get_field("nodes", "nodes", context.nodes))
         self.failover_s = float(self.get_field("failover", "T", 1.0))
         self.is_by_url = self.get_field("cluster", "cluster") == URL_CLUSTER
-        self._rejoin_times = _read_rejoin_times(context.events)
         self.observation = Observation(
             first_fault=self.faults[0].start if self.faults else NEVER,
             load_end=next((phase.start for phase in context.phases if phase.name == "final"), NEVER),
             blind=self._list_blind_spans(),
             max_backoff=round(self.get_field("backoff", "max_s", DEFAULT_BACKOFF_S) * SECOND),
             sparse_prefix=str(self.get_field("sparse-keys", "prefix", "")),
-            silences=list_silences(self.faults),
+            silences=list_silences(self.timeline.states),
         )
 
     @cached_property
@@ -65,11 +63,12 @@ class Run:
 
     def list_primaries(self, time: int) -> list[str]:
         """Return the nodes that were primary at this time."""
-        return list_primaries_at(self.terms, time)
+        return self.timeline.list_primaries_at(time)
 
     def find_rejoin_times(self, fault: FaultInterval) -> dict[str, int]:
         """Return, for each node that was watched after the fault, when it was ready again, or NEVER."""
-        return self._rejoin_times.get(fault.invoked, {})
+        absences = self.timeline.absences.get(fault.invoked, {})
+        return {node: NEVER if absence.rejoined is None else absence.rejoined for node, absence in absences.items()}
 
     def _list_blind_spans(self) -> list[Span]:
         spans = [Span(event["since"], event["time"]) for event in self.events["stalled"]]
@@ -81,14 +80,3 @@ class Run:
             else:
                 spans[-1] = Span(spans[-1].start, event["time"])
         return join_spans(spans)
-
-
-def _read_rejoin_times(events: list[dict[str, Any]]) -> dict[int, dict[str, int]]:
-    """Return injection -> node -> time. A primary that is deposed only after its fault is watched again, and the later time counts."""
-    times: dict[int, dict[str, int]] = defaultdict(dict)
-    for event in events:
-        if event["event"] == "rejoining":
-            times[event["of"]] |= dict.fromkeys(event["nodes"], NEVER)
-        elif event["event"] == "rejoined":
-            times[event["of"]][event["node"]] = event["time"]
-    return times

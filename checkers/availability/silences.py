@@ -9,19 +9,15 @@ import numpy as np
 
 from splitbrain.checkers.availability.requests import Requests
 from splitbrain.checkers.availability.spans import NEVER, Span, join_spans
-from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes
-
-SILENCING_KINDS = ("pause", "kill", "stop", "power")
+from splitbrain.harness.check.timeline.node_states import NodeState, StatePeriod
 
 
-def list_silences(faults: Iterable[FaultInterval]) -> dict[str, list[Span]]:
+def list_silences(states: Iterable[StatePeriod]) -> dict[str, list[Span]]:
     """Return, for each node, the spans from the completion of such a fault until its heal began."""
     spans: dict[str, list[Span]] = defaultdict(list)
-    for fault in faults:
-        if fault.kind in SILENCING_KINDS and fault.in_place and not fault.over and not fault.unverified:
-            start, end = fault.certain
-            for node in get_affected_nodes(fault.value):
-                spans[node].append(Span(start, NEVER if end is None else end))
+    for period in states:
+        if period.state in (NodeState.DOWN, NodeState.PAUSED):
+            spans[period.node].append(Span(period.start, NEVER if period.end is None else period.end))
     return {node: join_spans(each) for node, each in spans.items()}
 
 

@@ -82,7 +82,7 @@ class Staleness:
         history = apply_nil_option(history, self.nil)
         ops = read_register_arrays(history, self.keyed, self.register, self.initial)
         reads = Measurements(ops, history.outline.time)
-        facts = summarize_staleness(reads, history, context.is_run)
+        facts = summarize_staleness(reads, context.get_timeline(history), context.is_run)
         facts["worst"] = [self._describe_read(reads.describe(read)) for read in reads.ranked[:MAX_REPORTED]]
         if len(reads.garbage):
             settings = {"register": self.register, "keyed": self.keyed, "initial": thaw(self.initial)}

@@ -15,9 +15,9 @@ from splitbrain.checkers.act_arrays import Ints, Mask, count, reduce_by_group
 from splitbrain.checkers.findings import MAX_REPORTED
 from splitbrain.checkers.linearizable.operations import INFINITY, thaw
 from splitbrain.checkers.staleness.measure import LEAST, MOST, Measurements
-from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals
+from splitbrain.harness.check.timeline.intervals import FaultInterval
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import History
 
 QUANTILES = (0, 0.5, 0.95, 0.99, 1)
 VERSION_BUCKETS = (0, 1, 2, 4, 8, 16, 32, 64, 128)
@@ -25,9 +25,10 @@ MILLISECOND_BUCKETS = (0, 1, 3, 10, 30, 100, 300, 1000, 3000, 10_000)
 NO_FAULT = "no fault"
 
 
-def summarize_staleness(reads: Measurements, history: History, is_run: bool) -> dict[str, Any]:
+def summarize_staleness(reads: Measurements, timeline: Timeline, is_run: bool) -> dict[str, Any]:
     """Return the facts of the staleness checker, except for the stalest reads."""
-    outline, intervals, has_times = history.outline, _intervals(history), bool(reads.time.any())
+    history = timeline.history
+    outline, intervals, has_times = history.outline, _intervals(timeline), bool(reads.time.any())
     rank = np.empty(len(reads), np.int64)
     rank[reads.ranked] = np.arange(len(reads))
     groups = {
@@ -86,9 +87,9 @@ def _group_by_fault(call: Ints, intervals: Sequence[FaultInterval], rank: Ints) 
     return {name: np.flatnonzero(during[name]) for _, name in worst}
 
 
-def _intervals(history: History) -> list[FaultInterval]:
+def _intervals(timeline: Timeline) -> list[FaultInterval]:
     try:
-        return fault_intervals(history)
+        return timeline.faults
     except HistoryError:
         return []  # another tool's nemesis: Jepsen's records `info` twice
 

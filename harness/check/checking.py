@@ -130,6 +130,8 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     specs = [spec for spec in case.specs if spec.name not in misfits]
     if context.is_run or len(history) > MAX_SMALL_HISTORY_LINES:
         _warm(history, specs)
+    if context.is_run:
+        case.timeline.warm()
     # A checker either decides the verdict, or only *informs*: it adds statistics.
     jobs: dict[bool, list[Job]] = {False: [], True: []}  # keyed by `spec.informs`
     for spec in specs:
@@ -247,7 +249,6 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     from splitbrain.harness.check.explanations.unreached import list_unreached
     from splitbrain.harness.check.known.known_findings import match_known_finding, summarize_settings
     from splitbrain.harness.check.remedies.fixes import select_fixes
-    from splitbrain.harness.check.timeline.intervals import fault_intervals
     from splitbrain.harness.store.plan import read_plan
 
     context, folder = case.context, Path(case.path)
@@ -259,7 +260,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
             f"the run stopped at its first violation: {event['type']}" for event in context.events if event["event"] == "proved"
         ]
     with _note_if_fails("the search for causes", results.incomplete):
-        annotate_causes(case.history, context.events, context.nodes, results, folder / "logs")
+        annotate_causes(case.timeline, context.nodes, results, folder / "logs")
     with _note_if_fails("the summary of the settings", results.incomplete):
         plan = read_plan(folder / "plan.toml")
         results.tested = summarize_settings(plan)
@@ -290,7 +291,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     with _note_if_fails("the summary of the events", results.incomplete):
         if doubts := describe_doubtful_replies(case.history):
             results.tested["doubts"] = doubts
-        add_run_facts(results, context.events, folder)  # reads `example`, and extends `tested`
+        add_run_facts(results, context.events, folder, case.timeline.polls)  # reads `example`, and extends `tested`
         add_inside_gaps(results)
     _describe_outages(case, results)
     with _note_if_fails("the comparison with the database", results.incomplete):
@@ -303,7 +304,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     if results.valid is True and context.unfinished and (folder / ERROR_FILE).exists():  # a full disk, or a mistake in a user's file
         mark_cut_short(results, results.cut_short)
     with _note_if_fails("the list of what was not reached", results.incomplete):
-        results.unreached = list_unreached(results, context.events, folder / "logs", fault_intervals(case.history))
+        results.unreached = list_unreached(results, case.timeline, folder / "logs")
     with _note_if_fails("the search for SQL statements", results.incomplete):
         annotate_statements(case.history, context.events, results)
 

@@ -193,7 +193,7 @@ def _draw_run(run: Path) -> str:
         case = read_recorded_case(run)
         results.path = str(run)
         if (anomaly := choose_headline_anomaly(results)) is not None:
-            return build_finding(anomaly, case.history, results, case.context.events).picture
+            return build_finding(anomaly, case.timeline, results).picture
     return ""
 
 

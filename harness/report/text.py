@@ -18,12 +18,11 @@ from splitbrain.harness.check.explanations.run_facts import add_run_facts
 from splitbrain.harness.check.final_reads.final_wait import describe_final_wait
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.known.known_findings import match_known_finding
-from splitbrain.harness.check.timeline.intervals import fault_intervals
+from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.core.protocols.varied_sql import SQL
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data, read_services
 from splitbrain.harness.core.verdict import Anomaly
-from splitbrain.harness.history.history import History
 from splitbrain.harness.report.advice import describe_reference_test
 from splitbrain.harness.report.brief import format_brief, point_to_details
 from splitbrain.harness.report.brief_history import build_brief_parts
@@ -218,7 +217,7 @@ def format_markdown_report(case: Case, results: Results) -> str:
     events = case.context.events
     sections: dict[str, Callable[[], Iterable[str]]] = {
         "phases": lambda: _format_phases(case),
-        "faults": lambda: _format_faults(case.history, results),
+        "faults": lambda: _format_faults(case.timeline.faults, results),
         "panels": lambda: _format_panels(RunData(results, events, Path(case.path))),
         "anomalies": lambda: _format_anomalies(results),
         "events": lambda: _format_events(events, results),
@@ -274,8 +273,7 @@ def _format_fields(event: dict[str, Any]) -> str:
     return ", ".join(f"{key}={value}" for key, value in event.items() if key not in ("time", "event"))
 
 
-def _format_faults(history: History, results: Results) -> list[str]:
-    intervals = fault_intervals(history)
+def _format_faults(intervals: Sequence[FaultInterval], results: Results) -> list[str]:
     if not intervals:
         return []
     rows = ["", "## Faults", "", "| # | fault | from | to | verified | exercised | reason if not |", "|---|---|---|---|---|---|---|"]

@@ -12,12 +12,15 @@ from collections.abc import Mapping
 from random import Random
 from typing import Any
 
+import msgspec
+
 from splitbrain.harness.core.errors import SplitbrainError, Unsupported
 from splitbrain.harness.core.fault_gate import Clearance
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS, FaultPlane
+from splitbrain.harness.core.protocols.impact import IMPACT_FIELD
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.run.workers.interpreter import NEMESIS_TIMEOUT_S
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
@@ -116,6 +119,8 @@ class NemesisWorker:
         if outcome.result in ("skipped", "failed"):
             self.active_faults.pop(op.index, None)
         value = {**request, **_affected(targets, outcome.evidence)}
+        if outcome.result != "skipped" and (impact := fault.get_impact(request["params"])) is not None:
+            value[IMPACT_FIELD] = msgspec.to_builtins(impact)
         if (fault.instant or outcome.evidence.get("over")) and outcome.result == "injected":
             self.active_faults.pop(op.index, None)
             value["over"] = True  # already complete, so no heal follows

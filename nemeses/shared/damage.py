@@ -16,6 +16,7 @@ from typing import Any
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.outcomes import verify_or_skip
 
 DAMAGE_OPTIONS = {
@@ -35,6 +36,11 @@ def fixed_minority(nodes: Sequence[str]) -> list[str]:
     """Return the nodes for random damage: always the same minority, so that a majority stays intact. It is empty for one or two nodes."""
     count = (len(nodes) - 1) // 2
     return list(nodes[len(nodes) - count :]) if count else []
+
+
+def describe_damage(params: Mapping[str, Any]) -> Impact:
+    """Return the impact of a fault that damages files."""
+    return Impact(state="" if params.get("service") == "alive" else "down", disk="damaged")
 
 
 def byte_range_error(params: Mapping[str, Any]) -> str:

@@ -132,7 +132,8 @@ def test_a_final_read_that_missed_a_node_is_named():
     ],
 )
 def test_only_a_new_primary_counts_as_a_change(seen, changes):
-    verdict = check_coverage(log_with_enough_ops().fault("partition", 11 * S, 15 * S), events=primary_events(*seen))
+    phases = [{"event": "phase", "time": 10 * S, "phase": "fault"}]
+    verdict = check_coverage(log_with_enough_ops().fault("partition", 11 * S, 15 * S), events=[*phases, *primary_events(*seen)])
     assert verdict.facts["power"]["primary_changes"] == changes
 
 

@@ -3,6 +3,7 @@
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.harness.check.explanations.circumstances import annotate_causes
 from splitbrain.harness.check.interface.protocol import CheckContext, Phase
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import combine_verdicts
@@ -43,5 +44,5 @@ def check_lossy_history(history, *events):
     context = CheckContext("linearizable", nodes=NODES, phases=[Phase("final", 39 * S, 50 * S)], is_run=True, events=events)
     results = combine_verdicts("store/x", {"set-full": SetFull().check(history, context)}, "linearizable", [])
     results.coverage = {"faults": {}}
-    annotate_causes(history, [{"time": 0, "event": "nodes", "nodes": NODES}, *events], NODES, results)
+    annotate_causes(Timeline(history, [{"time": 0, "event": "nodes", "nodes": NODES}, *events], NODES), NODES, results)
     return results

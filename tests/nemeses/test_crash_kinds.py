@@ -7,6 +7,7 @@ import pytest
 
 from splitbrain.harness.check.explanations.unreached import list_unreached
 from splitbrain.harness.check.timeline.intervals import fault_intervals, format_fault_phrase, name_fault
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.fault_gate import load_faults
 from splitbrain.harness.core.hazards import Hazards
@@ -67,7 +68,7 @@ def test_a_valid_verdict_says_why_no_sync_was_held(tmp_path, stall):
     setup = set_up(Plan(target="etcd", nemesis=["default"]))
     events = [{"event": "reach", "time": 0, **msgspec.to_builtins(describe_reach(setup.target, setup.plan, 3, ()))}]
     results = Results(1, "run", True, coverage={"faults": {"power": {"exercised": 1}}})
-    steps = {each.code: each.step for each in list_unreached(results, events, tmp_path, fault_intervals(History(make_power_cut(stall))))}
+    steps = {each.code: each.step for each in list_unreached(results, Timeline(History(make_power_cut(stall)), events), tmp_path)}
     assert steps.get("held-syncs") == (None if stall["held"] else "on n1, it began no sync")
     assert "stop" in steps
 

@@ -26,7 +26,7 @@ def fault(monkeypatch):
     """A fault that is injected without evidence. `steps` lists its calls and the releases of held threads."""
     steps = AsyncMock(**{"inject.return_value": Outcome("injected")})
     fault = SimpleNamespace(name="pause", effect="pause", instant=False, needs_nodes=True, steps=steps, inject=steps.inject)
-    fault.needs = lambda params: ()
+    fault.needs, fault.get_impact = lambda params: (), lambda params: None
     fault.plane, fault.refusals = SimpleNamespace(points=SimpleNamespace(release=steps.release)), {}
     monkeypatch.setattr(worker_module, "combination_error", lambda given, params: given.refusals.get(params["for"], ""))
     monkeypatch.setattr(worker_module, "works_without_selector", lambda given: not given.needs_nodes)

@@ -25,7 +25,6 @@ from splitbrain.harness.check.losses.loss_windows import LAG_NS, STRICT_MODELS
 from splitbrain.harness.check.losses.mechanisms import Evidence, is_last_before_total_crash
 from splitbrain.harness.check.losses.write_fates import Write, find_fates, take_sample
 from splitbrain.harness.check.remedies.fixes import AVAILABILITY_TYPES
-from splitbrain.harness.check.timeline.causes import RunFaults, read_run_faults
 from splitbrain.harness.check.timeline.episodes import Play, get_episode
 from splitbrain.harness.check.timeline.intervals import (
     FaultInterval,
@@ -36,7 +35,8 @@ from splitbrain.harness.check.timeline.intervals import (
     name_fault,
     select_active,
 )
-from splitbrain.harness.check.timeline.windows import Suspect, list_suspects, select_candidates
+from splitbrain.harness.check.timeline.timeline import Timeline
+from splitbrain.harness.check.timeline.windows import Suspect, select_candidates
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Episode, Example, Happened, Loss, Occasion, Shrank, Wrote
 from splitbrain.harness.history.history import History
@@ -56,11 +56,9 @@ class RunRecord(NamedTuple):
     names  injection -> the description of its fault, which may be a candidate for every loss
     """
 
-    faults: RunFaults
-    events: Sequence[Mapping[str, Any]]
+    timeline: Timeline
     lines: Callable[[int, int], Iterable[LogLine]]
     held: Mapping[str, Sequence[tuple[float, int]]]
-    suspects: Sequence[Suspect]
     misses: FirstMisses
     names: Mapping[int, str]
 
@@ -78,16 +76,14 @@ class Span(NamedTuple):
     first: int
 
 
-def annotate_causes(
-    history: History, events: Sequence[Mapping[str, Any]], nodes: Sequence[str], results: Results, logs: Path | None = None
-) -> None:
+def annotate_causes(timeline: Timeline, nodes: Sequence[str], results: Results, logs: Path | None = None) -> None:
     """Fill in `faults`, `all_down` and `wrote` of anomalies, the circumstances of losses, and the results' `example`."""
-    faults = read_run_faults(history, events, nodes)
+    history, events = timeline.history, timeline.events
     lines = ServiceLines(logs, events).between if logs is not None else lambda begin, end: ()
     misses = FirstMisses(history, results.expected in STRICT_MODELS)
     is_single_node = any(event["event"] == "nodes" and len(event.get("nodes", ())) == 1 for event in events)
-    names = {fault.invoked: _format_fault(fault, faults, is_single_node) for fault in faults.intervals}
-    run = RunRecord(faults, events, lines, results.convergence.get("held") or {}, list_suspects(faults, events), misses, names)
+    names = {fault.invoked: _format_fault(fault, timeline, is_single_node) for fault in timeline.faults}
+    run = RunRecord(timeline, lines, results.convergence.get("held") or {}, misses, names)
     for loss in (loss for at_end in results.at_end for loss in at_end.lost):
         first, last = loss.ops[:2]  # its first and last acknowledgement
         loss.shrank = _find_shrinks(loss, results.convergence)
@@ -111,7 +107,7 @@ def annotate_causes(
             # List the faults since the anomaly's first op, but quote log lines only for the narrower span in which it arose.
             whole = span._replace(first=min([span.first, *anomaly.ops]))
             anomaly.faults = [fault.text() for fault in _list_candidates(anomaly, whole, results, run)]
-            anomaly.all_down = faults.around(whole.first, span.wrong.index).all_down
+            anomaly.all_down = timeline.list_all_down(history.ops[whole.first].time, history.ops[span.wrong.index].time)
             candidates = _list_candidates(anomaly, span, results, run)
             anomaly.wrote = _select_log_lines(history.ops[span.first].time, span.wrong.time, involved_nodes, candidates, run)
 
@@ -119,23 +115,23 @@ def annotate_causes(
 def _list_candidates_of_loss(loss: Loss, run: RunRecord) -> list[FaultInterval]:
     if loss.candidates is None:  # its checker has only grouped the items
         begin_s = loss.between_s[0] if loss.seen else loss.acknowledged_s[0]
-        return [each.fault for each in select_candidates(run.suspects, begin_s * 1e9, loss.between_s[1] * 1e9, loss.by)]
-    by_injection = {fault.invoked: fault for fault in run.faults.intervals}
+        return [each.fault for each in select_candidates(run.timeline.suspects, begin_s * 1e9, loss.between_s[1] * 1e9, loss.by)]
+    by_injection = {fault.invoked: fault for fault in run.timeline.faults}
     return [by_injection[injection] for injection in loss.candidates]
 
 
 def _list_candidates(anomaly: Anomaly, span: Span, results: Results, run: RunRecord) -> list[FaultInterval]:
     """Return the faults that could have caused an anomaly within a span, the likeliest first."""
-    history = run.faults.history
+    history = run.timeline.history
     if (loss := _find_loss(anomaly, history, results)) is not None:
         return _list_candidates_of_loss(loss, run)
     # The op next to a finding inside the nodes may be much older than the finding.
     begin = period[0] if (period := get_period(anomaly)) is not None else history.ops[span.first].time
-    candidates = select_candidates(run.suspects, begin, span.wrong.time, _get_involved_nodes(anomaly, history))
+    candidates = select_candidates(run.timeline.suspects, begin, span.wrong.time, _get_involved_nodes(anomaly, history))
     lacking = {node for at_end in results.at_end for node in at_end.not_on}
     if anomaly.kind == ON_SOME_NODES:  # a later fault on another replica takes nothing from those that lack the write
         replicated = begin + LAG_NS
-        candidates = [each for each in candidates if each.fault.start <= replicated or not each.spares(lacking, run.faults.node_count)]
+        candidates = [each for each in candidates if each.fault.start <= replicated or not each.spares(lacking, run.timeline.node_count)]
     if anomaly.kind == ON_SOME_NODES or (span.wrong.node in lacking and may_only_be_late(results.at_end)):
         candidates.sort(key=lambda each: _rank_for_missing_write(each, lacking, begin))
     return [each.fault for each in candidates]
@@ -153,10 +149,10 @@ def _rank_for_missing_write(suspect: Suspect, lacking: Collection[str], written:
 
 def _add_episodes(happened: Happened, candidates: Sequence[FaultInterval], last: int, run: RunRecord) -> None:
     """Note the candidates' episodes up to a position, and the candidates beside them. Without any, note the last episode before."""
-    play_of = {fault.invoked: play for play in run.faults.plays for fault in play.faults}
+    play_of = {fault.invoked: play for play in run.timeline.plays for fault in play.faults}
     plays = [play_of[fault.invoked] for fault in candidates if fault.invoked in play_of]
     if not candidates:
-        plays = [play for play in run.faults.plays if play.faults[0].first <= last][-1:]
+        plays = [play for play in run.timeline.plays if play.faults[0].first <= last][-1:]
     happened.episodes = [_describe_play(play, last, run) for play in {play.start: play for play in plays}.values()]
     if plays:
         happened.beside = [run.names[fault.invoked] for fault in candidates if not get_episode(fault)]
@@ -168,8 +164,8 @@ def _describe_play(play: Play, last: int, run: RunRecord) -> Episode:
     for fault in play.faults:
         if fault.invoked > last:
             break
-        name, struck = name_fault(fault, run.faults.node_count), sorted(get_struck_nodes(fault.value))
-        if len(struck) == 1 and struck[0] in run.faults.list_hit_primaries(fault) and name.startswith(f"{struck[0]} "):
+        name, struck = name_fault(fault, run.timeline.node_count), sorted(get_struck_nodes(fault.value))
+        if len(struck) == 1 and struck[0] in run.timeline.list_hit_primaries(fault) and name.startswith(f"{struck[0]} "):
             name = name.replace(" ", " (primary) ", 1)
         if "point" in fault.value:
             place = describe_point(fault.value)
@@ -181,10 +177,10 @@ def _describe_play(play: Play, last: int, run: RunRecord) -> Episode:
 
 def _weigh_downtimes(results: Results, nodes: Sequence[str], run: RunRecord) -> None:
     """Note for each loss, and for the example, whether an outage of all nodes can explain it."""
-    if not run.faults.all_down:
+    if not run.timeline.all_down:
         return
-    fates = find_fates(run.faults.history, run.events, results.at_end)
-    evidence = Evidence(run.faults, fates, run.events, nodes)
+    fates = find_fates(run.timeline, results.at_end)
+    evidence = Evidence(run.timeline, fates, nodes)
     lost = [write for write in fates.lost if not write.lacking]
     for loss in (loss for at_end in results.at_end for loss in at_end.lost):
         first, last = loss.ops[:2]
@@ -212,24 +208,19 @@ def _get_involved_nodes(anomaly: Anomaly, history: History) -> set[str]:
 
 def _summarize_between(first: int, last: int, candidates: Sequence[FaultInterval], nodes: Collection[str], run: RunRecord) -> Happened:
     """Summarize what happened between the ops at two positions. The log lines of `nodes` are preferred."""
-    begin, end = run.faults.history.ops[first].time, run.faults.history.ops[last].time
+    begin, end = run.timeline.history.ops[first].time, run.timeline.history.ops[last].time
     primary_changes, primary_since_s = [], 0.0
-    for event in run.events:
-        if event["event"] == "primary-changed":
-            # The change happened at some moment of the `unseen_s` seconds before it was observed, so test that interval for
-            # overlap. The first observation has no `before`, and is not a change.
-            if event.get("before") and event["time"] >= begin and event["time"] - event.get("unseen_s", 0) * 1e9 <= end:
-                seen_s = round(event["time"] / 1e9, 1)
-                primary_changes.append(
-                    {"at_s": seen_s, "before": list(event["before"]), "now": list(event["primaries"]), "since_s": primary_since_s}
-                )
-                primary_changes[-1]["held"] = _get_entry_counts(
-                    run.held, {*event["before"], *event["primaries"]}, seen_s - event.get("unseen_s", 0)
-                )
-            primary_since_s = round(event["time"] / 1e9, 1)
+    for poll in run.timeline.polls.seen:
+        seen_s = round(poll.time / 1e9, 1)
+        # The change happened at some moment of the `unseen_s` seconds before it was observed, so test that interval for
+        # overlap. The first observation has no `before`, and is not a change.
+        if poll.before and poll.time >= begin and poll.time - poll.unseen_s * 1e9 <= end:
+            change = {"at_s": seen_s, "before": sorted(poll.before), "now": sorted(poll.primaries), "since_s": primary_since_s}
+            primary_changes.append(change | {"held": _get_entry_counts(run.held, poll.before | poll.primaries, seen_s - poll.unseen_s)})
+        primary_since_s = seen_s
     injections = {fault.invoked for fault in candidates}
     happened = Happened(
-        all_down=[down for down in run.faults.all_down if down.from_s * 1e9 <= end and not injections.isdisjoint(down.faults)],
+        all_down=[down for down in run.timeline.all_down if down.from_s * 1e9 <= end and not injections.isdisjoint(down.faults)],
         faults=[run.names[fault.invoked] for fault in candidates],
         kinds=sorted({fault.kind for fault in candidates}),
         primaries=primary_changes,
@@ -242,7 +233,7 @@ def _summarize_between(first: int, last: int, candidates: Sequence[FaultInterval
 
 def _describe_last_fault(position: int, run: RunRecord) -> str:
     """Describe the fault that ended last among those begun before a position. An unverified one may have had an effect too."""
-    begun = [fault for fault in run.faults.intervals if fault.first <= position and not fault.skipped]
+    begun = [fault for fault in run.timeline.faults if fault.first <= position and not fault.skipped]
     fault = max(begun, key=lambda interval: (interval.in_place, interval.last or interval.first), default=None)
     return "" if fault is None else run.names[fault.invoked]
 
@@ -252,9 +243,9 @@ def _select_log_lines(begin: int, end: int, nodes: Collection[str], faults: Sequ
     return select_relevant_lines(run.lines(min([begin, *(fault.start for fault in faults)]), end), nodes, MAX_SHOWN)
 
 
-def _format_fault(fault: FaultInterval, faults: RunFaults, is_single_node: bool) -> str:
+def _format_fault(fault: FaultInterval, timeline: Timeline, is_single_node: bool) -> str:
     """Format a fault, noting if it hit the primary: `restart of n1 (10.6 to 11.1 s; n1 was the primary)`."""
-    affected_primaries = faults.list_hit_primaries(fault)
+    affected_primaries = timeline.list_hit_primaries(fault)
     text = format_fault_phrase(fault)
     if not fault.in_place:
         return f"unverified {text}"
@@ -296,8 +287,8 @@ def _list_faults_throughout(first: int, last: int, loss: Loss, run: RunRecord) -
     """Describe the faults that were in effect at every acknowledgement. For a single item that would mean little."""
     if loss.count < 2:
         return []
-    begin, end = run.faults.history.ops[first].time, run.faults.history.ops[last].time
-    lasting = [fault for fault in run.faults.intervals if fault.in_place and not fault.over]
+    begin, end = run.timeline.history.ops[first].time, run.timeline.history.ops[last].time
+    lasting = [fault for fault in run.timeline.faults if fault.in_place and not fault.over]
     lasting.sort(key=lambda fault: get_affected_nodes(fault.value).isdisjoint(loss.by))
     return [
         run.names[fault.invoked] for fault in lasting if fault.certain[0] <= begin and (fault.certain[1] is None or fault.certain[1] >= end)
@@ -306,10 +297,10 @@ def _list_faults_throughout(first: int, last: int, loss: Loss, run: RunRecord) -
 
 def _list_faults_at_onset(first: int, loss: Loss, run: RunRecord) -> list[str]:
     """Describe the faults that began just before the first lost write. For only a few items that may be chance."""
-    onset_ns = run.faults.history.ops[first].time
+    onset_ns = run.timeline.history.ops[first].time
     begun = [
         fault
-        for fault in run.faults.intervals
+        for fault in run.timeline.faults
         if loss.count >= MIN_LOSSES_FOR_ONSET and fault.in_place and 0 <= onset_ns - fault.start <= ONSET_WINDOW_NS
     ]
     return [run.names[fault.invoked] for fault in begun]
@@ -320,11 +311,11 @@ def _find_preceding_faults(first: int, last: int, loss: Loss, run: RunRecord) ->
 
     Many bugs need two faults: one that makes a node acknowledge too early, and one that then destroys what it held.
     """
-    ops = run.faults.history.ops
+    ops = run.timeline.history.ops
     sent_ns = next((ops[at].time for at in range(first, -1, -1) if ops[at].process == ops[first].process and ops[at].type == INVOKE), 0)
     preceding = [
         fault
-        for fault in run.faults.intervals
+        for fault in run.timeline.faults
         if fault.in_place and fault.end is not None and sent_ns - AFTERMATH_NS <= fault.end <= ops[last].time
         if not get_affected_nodes(fault.value).isdisjoint(loss.by)
     ]
@@ -355,8 +346,8 @@ def _find_earliest_violation(history: History, run: RunRecord, results: Results)
     # Count, for each kind of fault, the violations that arose during one. "" counts those without any fault.
     count_by_kind: Counter[str] = Counter()
     for span, _ in spans:
-        count_by_kind.update({fault.kind for fault in select_active(run.faults.intervals, span.first, span.wrong.index)} or {""})
-    first_fault = min((fault.first for fault in run.faults.intervals if not fault.skipped), default=len(history.ops))
+        count_by_kind.update({fault.kind for fault in select_active(run.timeline.faults, span.first, span.wrong.index)} or {""})
+    first_fault = min((fault.first for fault in run.timeline.faults if not fault.skipped), default=len(history.ops))
     earliest, anomaly = min(spans, key=lambda pair: pair[0].wrong.index)
     last_good, first_bad, first = earliest
     # Those that could act in the narrower span come first.
@@ -364,7 +355,7 @@ def _find_earliest_violation(history: History, run: RunRecord, results: Results)
     candidates = {fault.invoked: fault for span in (earliest, since_write) for fault in _list_candidates(anomaly, span, results, run)}
     happened = _summarize_between(first, first_bad.index, list(candidates.values()), _get_involved_nodes(anomaly, history), run)
     middle = sorted(span.wrong.time for span, _ in spans)[len(spans) // 2]
-    begun_kinds = {each.fault.kind for each in run.suspects if each.fault.start <= middle}
+    begun_kinds = {each.fault.kind for each in run.timeline.suspects if each.fault.start <= middle}
     return Example(
         anomaly.type,
         (round(last_good.time / 1e9, 3) if last_good is not None else None, round(first_bad.time / 1e9, 3)),
@@ -374,7 +365,7 @@ def _find_earliest_violation(history: History, run: RunRecord, results: Results)
         dict(count_by_kind.most_common()),
         len(spans),
         sum(span.wrong.index < first_fault for span, _ in spans),
-        sorted({each.fault.kind for each in run.suspects} - begun_kinds),
+        sorted({each.fault.kind for each in run.timeline.suspects} - begun_kinds),
     )
 
 
@@ -395,16 +386,16 @@ def _find_span(anomaly: Anomaly, history: History, results: Results, run: RunRec
         return _span_of_period(period, history)
     if (loss := _find_loss(anomaly, history, results)) is not None:
         return Span(history.ops[loss.ops[2]], history.ops[loss.ops[3]], loss.ops[2])
-    faults = run.faults
+    timeline = run.timeline
     span = (
-        _span_of_duplicate(anomaly, history, faults)
-        or _span_of_failed_write(anomaly, history, faults)
+        _span_of_duplicate(anomaly, history, timeline)
+        or _span_of_failed_write(anomaly, history, timeline)
         or _span_of_ops(anomaly, history, run.misses.find(anomaly))
     )
-    if select_active(faults.intervals, span.first, span.wrong.index):
+    if select_active(timeline.faults, span.first, span.wrong.index):
         return span
     first = min(span.first, *anomaly.ops)
-    return span._replace(first=first) if select_active(faults.intervals, first, span.wrong.index) else span
+    return span._replace(first=first) if select_active(timeline.faults, first, span.wrong.index) else span
 
 
 def _span_of_period(period: tuple[int, int], history: History) -> Span:
@@ -423,21 +414,21 @@ def _find_loss(anomaly: Anomaly, history: History, results: Results) -> Loss | N
     return matching[0] if len(matching) == 1 else None
 
 
-def _span_of_duplicate(anomaly: Anomaly, history: History, faults: RunFaults) -> Span | None:
+def _span_of_duplicate(anomaly: Anomaly, history: History, timeline: Timeline) -> Span | None:
     """Return the span of a duplicated element's add, if a fault was active then: that is when a retry applies it twice."""
     call = history.ops[min(anomaly.ops)]
     if anomaly.type != "duplicate-element" or (call.type, call.f) != (INVOKE, "add"):
         return None
     later_ops = (history.ops[index] for index in range(call.index + 1, len(history.ops)))
     completion = next((op for op in later_ops if op.process == call.process), None)
-    if completion is None or not select_active(faults.intervals, call.index, completion.index):
+    if completion is None or not select_active(timeline.faults, call.index, completion.index):
         return None
     return Span(call, completion, call.index)
 
 
-def _span_of_failed_write(anomaly: Anomaly, history: History, faults: RunFaults) -> Span | None:
+def _span_of_failed_write(anomaly: Anomaly, history: History, timeline: Timeline) -> Span | None:
     """Return the span of a write that failed and still took effect, if a fault was active then. Its value may be read much later."""
-    if len(anomaly.failed) != 2 or not select_active(faults.intervals, *anomaly.failed):
+    if len(anomaly.failed) != 2 or not select_active(timeline.faults, *anomaly.failed):
         return None
     call, completion = (history.ops[index] for index in anomaly.failed)
     return Span(call, completion, call.index)

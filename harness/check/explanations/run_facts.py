@@ -14,19 +14,22 @@ from splitbrain.harness.check.explanations.copies import describe_data_without_v
 from splitbrain.harness.check.explanations.run_failures import CRASHED, HOOK_FAILED
 from splitbrain.harness.check.interface.inside import collect_inside_facts
 from splitbrain.harness.check.timeline.failovers import GROUP_FAILOVER_EVENT
+from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.core.overload import describe_overload
-from splitbrain.harness.core.verdict import Primaries
 from splitbrain.harness.store.results import Results
 
 Events = Sequence[Mapping[str, Any]]
 ERROR_FILE, MAX_ERROR_BYTES = "error.txt", 400  # holds the error that ended a run; how much of it is quoted
-MAX_POLL_GAP_S = 2.0  # a longer gap between two observations of a primary is more than a polling interval
 
 
-def add_run_facts(results: Results, events: Events, folder: Path) -> None:
-    """Fill `cut_short`, `several_primaries`, `warnings` and `left_behind`, and note a defect by which the target explains violations."""
+def add_run_facts(results: Results, events: Events, folder: Path, polls: Polls | None = None) -> None:
+    """Fill `cut_short`, `several_primaries`, `warnings` and `left_behind`, and note a defect by which the target explains violations.
+
+    `polls` are those of the run's timeline. `show` has none, since it does not read the history.
+    """
+    polls = polls or Polls(events)
     results.cut_short = _describe_early_end(events, folder)
-    results.several_primaries = find_several_primaries(events)
+    results.several_primaries = polls.list_overlaps()
     results.left_behind = _collect_messages(events, "left-behind") or _collect_messages(events, "not-removed")
     results.broken_containers = {event["container"]: event["problem"] for event in events if event["event"] == "left-broken"}
     failures = _collect_messages([event for event in events if not event.get("cut_short")], CRASHED, HOOK_FAILED)
@@ -40,7 +43,7 @@ def add_run_facts(results: Results, events: Events, folder: Path) -> None:
     results.warnings += results.tested.get("doubts", [])
     results.warnings += collect_inside_facts(results, "warnings")
     if results.valid is False:  # the user chose options for which the manual documents weaker reads
-        is_undisturbed = _is_undisturbed(results, events)  # then a warning about durability would excuse another defect
+        is_undisturbed = _is_undisturbed(results, events, polls)  # then a warning about durability would excuse another defect
         results.warnings += _collect_messages([each for each in events if not (each.get("loses_writes") and is_undisturbed)], "waived")
         for event in (event for event in figures if event["figures"].get("explains")):
             results.tested["defect"] = {"says": f"{event['node']} {event['figures']['warning']}", "hint": event["figures"]["explains"]}
@@ -59,7 +62,7 @@ def _describe_engine_stalls(events: Events) -> list[str]:
     return [f"{observed}: these waits do not count as an outage, and faults may have lasted longer than planned"]
 
 
-def _is_undisturbed(results: Results, events: Events) -> bool:
+def _is_undisturbed(results: Results, events: Events, polls: Polls) -> bool:
     """Return whether no fault, exit of a node or failover can explain the violations."""
     if results.coverage.get("faults") != {} or results.tested.get("urls"):
         return False
@@ -67,7 +70,7 @@ def _is_undisturbed(results: Results, events: Events) -> bool:
         return False
     # Only attached systems have `overrides`. Like servers reached by URL, they may have restarted unseen.
     kinds = ("unexpected-exit", "exit-by-others", "overrides", GROUP_FAILOVER_EVENT)
-    return not any(event["event"] in kinds or (event["event"] == "primary-changed" and event.get("before")) for event in events)
+    return not any(event["event"] in kinds for event in events) and not any(poll.before for poll in polls.seen)
 
 
 def _collect_messages(events: Events, *kinds: str) -> list[str]:
@@ -105,31 +108,3 @@ def _read_error(folder: Path) -> str:
             return file.readline(MAX_ERROR_BYTES).decode(errors="replace").strip().rstrip(".")
     except OSError:
         return ""
-
-
-def find_several_primaries(events: Events) -> list[Primaries]:
-    """Return the periods in which more nodes than usual claimed to be primary.
-
-    A sharded system has several primaries by design, so the usual number is the one that the run began with.
-    """
-    changes = [event for event in events if event["event"] == "primary-changed"]
-    if not changes:
-        return []
-    fault_phase_ns = next((event["time"] for event in events if event["event"] == "phase" and event["phase"] == "fault"), 0)
-    healthy = [event for event in changes if event["time"] <= fault_phase_ns] or changes[:1]
-    usual_count = len(healthy[0]["primaries"])
-    if usual_count > 1:  # the first poll may have missed a shard
-        usual_count = max(len(event["primaries"]) for event in healthy)
-    periods = []
-    for event, next_change in zip(changes, [*changes[1:], None], strict=True):
-        if len(event["primaries"]) > max(usual_count, 1):
-            periods.append(Primaries(list(event["primaries"]), round(event["time"] / 1e9, 1), _get_end_s(next_change), usual_count))
-    return periods
-
-
-def _get_end_s(next_change: Mapping[str, Any] | None) -> float | None:
-    """Return when the next state was first seen or, after a time without any primary, when the previous one was last seen."""
-    if next_change is None:
-        return None
-    unseen_s = next_change.get("unseen_s", 0)
-    return float(round(next_change["time"] / 1e9 - (unseen_s if unseen_s > MAX_POLL_GAP_S else 0), 1))

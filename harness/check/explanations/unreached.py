@@ -8,9 +8,10 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.check.timeline.failovers import GROUPS_EVENT, may_hide_failovers
 from splitbrain.harness.check.timeline.intervals import FaultInterval
+from splitbrain.harness.check.timeline.primary_polls import GROUPS_EVENT
 from splitbrain.harness.check.timeline.stalls import get_stalls
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.not_leader import LEADER_READS_EVENT
 from splitbrain.harness.core.protocols.fault_backend import NO_STALLS
 from splitbrain.harness.core.protocols.points import PLACES
@@ -23,16 +24,17 @@ DELETING_OPS = ("remove", "delete")
 STALLED_FAULTS = {"held-syncs": "power", "stalled-thread": "kill"}
 
 
-def list_unreached(results: Results, events: Events, logs: Path, intervals: Sequence[FaultInterval] = ()) -> list[Unreached]:
+def list_unreached(results: Results, timeline: Timeline, logs: Path) -> list[Unreached]:
     """Return what the run missed. The list is empty for a run without faults, whose verdict already asks for some."""
+    events = timeline.events
     faults = results.coverage.get("faults") or {}
     exercised = {kind for kind, facts in faults.items() if facts["exercised"]}
     recorded = next((event for event in events if event["event"] == REACH_EVENT), None)
     if results.valid is not True or not exercised or recorded is None:
         return []
     reach = msgspec.convert(recorded, Reach)
-    _account_for_stalls(reach, intervals)
-    missed = reach.steps.keys() - exercised - _find_logged(reach.logs, events, logs) - _find_satisfied(results, events)
+    _account_for_stalls(reach, timeline.faults)
+    missed = reach.steps.keys() - exercised - _find_logged(reach.logs, events, logs) - _find_satisfied(results, timeline)
     if "snapshot-taken" in missed:  # that step comes first, and may well reach both
         missed.discard("snapshot-installed")
     return [Unreached(code, says, reach.steps[code], is_told=code in faults) for code, says in SUBJECTS.items() if code in missed]
@@ -51,13 +53,14 @@ def _account_for_stalls(reach: Reach, intervals: Sequence[FaultInterval]) -> Non
             reach.steps[code] = stall["why"] if stall["why"] == NO_STALLS else f"on {node}, {stall['why']}"
 
 
-def _find_satisfied(results: Results, events: Events) -> set[str]:
+def _find_satisfied(results: Results, timeline: Timeline) -> set[str]:
     """Return the subjects that the load has reached, or that do not apply to the system as the run has seen it."""
+    events = timeline.events
     by_f = (results.checkers.get("stats", {}).get("facts") or {}).get("by_f") or {}
     is_missed = {
         PLACES: not any(event["event"] == PLACES and (event["tried"] or not event["seen"]) for event in events),
         "deletes": not any(by_f.get(f, {}).get("ok") for f in DELETING_OPS),
-        "group": may_hide_failovers(events),
+        "group": timeline.may_hide_failovers,
         "other-groups": any(event["event"] == GROUPS_EVENT and event["count"] > 1 for event in events),
         "followers": any(event["event"] == LEADER_READS_EVENT for event in events),
     }

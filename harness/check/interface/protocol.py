@@ -12,6 +12,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
 
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.behind import list_application_nodes
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.status import StatusSample
@@ -106,7 +107,7 @@ class Phase(msgspec.Struct):
     end: int
 
 
-class CheckContext(msgspec.Struct):
+class CheckContext(msgspec.Struct, dict=True):
     """What a checker knows beyond the history. For a file, all fields but `expected`, `is_printed` and the limits are empty.
 
     expected  the promised consistency model (a name in elle_models.tsv)
@@ -114,7 +115,7 @@ class CheckContext(msgspec.Struct):
     phases    the run's phases in order
     requires  the minimum numbers of successes that the workload declared
     faults    the requested kinds of fault: {"partition": {"possible": True, "why": ""}}
-    events    the run's events (events.jsonl), in order
+    events    the run's events (events.jsonl), in order; for faults, primaries and the nodes' states, ask `get_timeline`
     is_run    False for a file given to `check`
     logs      node -> file -> lines; each file is read on access
     is_printed  the file is a history.txt or a jepsen.log, which cannot mark final reads
@@ -142,6 +143,13 @@ class CheckContext(msgspec.Struct):
     service_lines: ServiceLines | None = None
     max_latency: str = ""
     max_loss: str = ""
+
+    def get_timeline(self, history: History) -> Timeline:
+        """Return the run's faults, primaries and node states. It is built once, and again only for another history."""
+        timeline: Timeline | None = vars(self).get("_timeline")
+        if timeline is None or timeline.history is not history or timeline.events is not self.events:
+            timeline = vars(self)["_timeline"] = Timeline(history, self.events, self.nodes)
+        return timeline
 
     @property
     def servers(self) -> list[str]:

@@ -16,6 +16,7 @@ from splitbrain.harness.check.final_reads.final_wait import FINAL_CUT_EVENT
 from splitbrain.harness.check.interface.inside import read_inside
 from splitbrain.harness.check.interface.protocol import CheckContext, Model, Phase, known_models
 from splitbrain.harness.check.timeline.node_changes import list_remaining_servers
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.behind import list_application_nodes
 from splitbrain.harness.core.durations import LIMITS, name_limit_option, parse_limit
@@ -94,6 +95,11 @@ class Case(NamedTuple):
     complete: bool = True  # False if `specs` may lack some of the run's checkers
     guessed: str = ""  # the model, if it was inferred from the operations
     unsettled_keys: Sequence[Any] = ()  # the objects whose skipped init has an unknown outcome (op_names.py)
+
+    @property
+    def timeline(self) -> Timeline:
+        """Its faults, primaries and node states."""
+        return self.context.get_timeline(self.history)
 
     def clients_only(self) -> Case:
         """Return a copy that checks only what clients observed, without the checkers that every run has or that only add statistics."""

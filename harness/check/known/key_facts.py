@@ -7,12 +7,13 @@ stores: its results, its faults and its changes of primary.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated, Any, Literal, NamedTuple
+from typing import Annotated, Literal, NamedTuple
 
 import msgspec
 
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.verdict import AtEnd
 from splitbrain.harness.history.read import read_history
@@ -72,11 +73,12 @@ def locate_anomaly(folder: Path, results: Results, anomaly_types: Sequence[str])
         applies = {"all": incomplete[0].on_no_node, "some": incomplete[0].on_some_nodes, "struck": node in _read_faulted_nodes(folder)}
         return AnomalyLocation(node, [location for location in applies if applies[location]])
     witness_ops = set(anomaly.ops)  # of several reads that contradict each other, any may be the wrong one
-    ops = read_history(folder / "history.jsonl").ops
+    timeline = Timeline(read_history(folder / "history.jsonl"), read_events(folder / "events.jsonl"))
+    ops = timeline.history.ops
     reads = [(op.node, op.time) for op in ops if op.index in witness_ops and (op.type, op.f) == (OK, "read") and op.node]
-    events, faulted = read_events(folder / "events.jsonl"), _read_faulted_nodes(folder)
+    faulted = _read_faulted_nodes(folder)
     nodes_by_location = {
-        "replica": [node for node, time in reads if _find_primaries_at(events, time) not in ([], [node])],
+        "replica": [node for node, time in reads if timeline.list_primaries_at(time) not in ([], [node])],
         "struck": [node for node, _ in reads if node in faulted],
     }
     return AnomalyLocation(
@@ -102,9 +104,3 @@ def _read_faulted_nodes(folder: Path) -> set[str]:
     path = folder / "schedule.toml"
     targets = [line.get("target") or [] for line in load_toml(path).get("line", [])] if path.is_file() else []
     return {node for target in targets for node in ([target] if isinstance(target, str) else target)}
-
-
-def _find_primaries_at(events: Sequence[Mapping[str, Any]], time: int) -> list[str]:
-    """Return the nodes that most recently claimed to be primary at this time."""
-    changes = [event["primaries"] for event in events if event["event"] == "primary-changed" and event["time"] <= time]
-    return list(changes[-1]) if changes else []

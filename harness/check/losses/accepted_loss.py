@@ -21,8 +21,6 @@ from splitbrain.harness.check.losses.fault_costs import FaultLoss, add_losses
 from splitbrain.harness.check.losses.loss_division import MAX_PAUSE_S, Stretch, list_stretches
 from splitbrain.harness.check.losses.loss_windows import has_loss_limit
 from splitbrain.harness.check.losses.write_account import may_hide_loss
-from splitbrain.harness.check.timeline.causes import read_run_faults
-from splitbrain.harness.check.timeline.windows import Suspect, list_suspects
 from splitbrain.harness.core.durations import format_upper_bound, parse_limit
 from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, FaultCost
 from splitbrain.harness.core.op import Op
@@ -102,7 +100,8 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
     fault_losses = add_losses(rows, losses, case.history)
     losing = [row for row in rows if row.lost]
     limits_s = _read_own_limits(case, fault_losses)
-    stretches = list_stretches(fault_losses, rows, _list_suspects(case), limits_s, _list_acknowledgement_times(case, losses))
+    suspects = case.timeline.suspects if case.context.is_run else []
+    stretches = list_stretches(fault_losses, rows, suspects, limits_s, _list_acknowledgement_times(case, losses))
     excessive = [stretch for stretch in stretches if any(map(_is_excessive, stretch.losses))]
     if undeniable := [loss for stretch in excessive if not stretch.may_fit() for loss in stretch.losses if _is_excessive(loss)]:
         return _reject(verdict, _explain_excess(undeniable[0].row))
@@ -126,12 +125,6 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
 
 def _count_types(verdict: Verdict, types: Sequence[str]) -> str:
     return ", ".join(f"{type_} ×{verdict.counts.get(type_, 1):,}" for type_ in types)
-
-
-def _list_suspects(case: Case) -> list[Suspect]:
-    if not case.context.is_run:
-        return []
-    return list_suspects(read_run_faults(case.history, case.context.events, case.context.nodes), case.context.events)
 
 
 def _list_acknowledgement_times(case: Case, losses: Sequence[Loss]) -> list[float]:

@@ -17,7 +17,6 @@ from typing import NamedTuple
 
 from splitbrain.harness.check.losses.fault_costs import FaultLoss, measure_loss
 from splitbrain.harness.check.losses.moments import MIN_BURST_PAUSE_NS
-from splitbrain.harness.check.timeline.causes import get_effect
 from splitbrain.harness.check.timeline.windows import Suspect
 from splitbrain.harness.core.fault_costs import FaultCost
 
@@ -153,7 +152,7 @@ def _list_culprits(
 
 def _is_failover(suspect: Suspect, row: FaultCost, nodes: Collection[str]) -> bool:
     """Return whether a fault stopped or cut off the primary, or was seen to have such an effect."""
-    if suspect.interrupts(nodes) and get_effect(suspect.fault) != "command":  # the user's command may only take a backup
+    if suspect.interrupts(nodes) and not suspect.fault.impact.runs_command:  # the user's command may only take a backup
         return True
     if row.lost:  # the likeliest cause is in the same row, and explains what was seen
         return False

@@ -25,9 +25,8 @@ import msgspec
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.losses.moments import Gap, group_into_losses, is_first_write, make_burst, make_loss, split_into_series
-from splitbrain.harness.check.timeline.causes import read_run_faults
 from splitbrain.harness.check.timeline.intervals import list_turns
-from splitbrain.harness.check.timeline.windows import Suspect, list_suspects, select_candidates
+from splitbrain.harness.check.timeline.windows import Suspect, select_candidates
 from splitbrain.harness.core.behind import find_behind_event
 from splitbrain.harness.core.verdict import Loss
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT, WriteSample
@@ -82,11 +81,11 @@ class _Dating:
 
     def __init__(self, history: History, context: CheckContext) -> None:
         self.history, self.outline = history, history.outline
-        self.faults = read_run_faults(history, context.events, context.nodes)
-        self.suspects = list_suspects(self.faults, context.events)
+        self.timeline = context.get_timeline(history)
+        self.suspects = self.timeline.suspects
         self.injections = sorted(suspect.fault.start for suspect in self.suspects)
         self.later_turns = {suspect.fault.invoked: list_turns(suspect.fault)[1:] for suspect in self.suspects}
-        self.elections = sorted(term.start for term in self.faults.terms)
+        self.elections = sorted(term.start for term in self.timeline.terms)
         self.is_strict = context.expected in STRICT_MODELS
         self.has_loss_limit = has_loss_limit(history, context)
         self.final_start = min((phase.start for phase in context.phases if phase.name == "final"), default=inf)
@@ -319,7 +318,7 @@ class _Dating:
     def _can_reach(self, suspect: Suspect, write: Dated) -> bool:
         """Return False for a later fault on a few replicas, if the primary stayed: that cannot take a write from every node."""
         start = suspect.fault.start
-        if start <= write.acknowledged or not suspect.primaries or not suspect.spares((), self.faults.node_count):
+        if start <= write.acknowledged or not suspect.primaries or not suspect.spares((), self.timeline.node_count):
             return True
         return bisect_right(self.elections, start) < bisect_right(self.elections, write.missed)
 

@@ -8,14 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from math import inf
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from splitbrain.harness.check.losses.write_fates import Fates, Write
-from splitbrain.harness.check.timeline.causes import KILLING_EFFECTS, RunFaults, get_effect
-from splitbrain.harness.check.timeline.failovers import find_failovers
 from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes, get_struck_nodes
-from splitbrain.harness.check.timeline.primary_terms import list_primaries_at
-from splitbrain.harness.check.timeline.windows import CUTTING_EFFECTS
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.fixes import Mechanism
 from splitbrain.harness.core.op import Op
 
@@ -23,8 +20,6 @@ SECOND = 1_000_000_000
 LAG_NS = 2 * SECOND  # how far a replica may lag without a fault, and how long a deposed primary may serve between two polls
 NOTICE_NS = 5 * SECOND  # how long a new primary may serve before a poll sees it
 AFTERMATH_NS = 10 * SECOND  # a fault that ended this long before a failover may still have caused it
-CRASHING_EFFECTS = KILLING_EFFECTS | {"delete"}
-POWER_EFFECT = "disk:power"
 
 
 class Takeover(NamedTuple):
@@ -45,37 +40,32 @@ class Takeover(NamedTuple):
 class Evidence:
     """What the rules know about a run. `serving` are the nodes that hold data."""
 
-    def __init__(self, faults: RunFaults, fates: Fates, events: Sequence[Mapping[str, Any]], serving: Collection[str]) -> None:
-        self.fates, self.serving, self.terms = fates, frozenset(serving), faults.terms
-        self.faults = [fault for fault in faults.intervals if fault.in_place]
-        self.crashes = [fault for fault in self.faults if get_effect(fault) in CRASHING_EFFECTS]
-        self.cuts = [fault for fault in self.faults if get_effect(fault) in CUTTING_EFFECTS]
+    def __init__(self, timeline: Timeline, fates: Fates, serving: Collection[str]) -> None:
+        self.fates, self.serving, self.timeline = fates, frozenset(serving), timeline
+        self.faults = [fault for fault in timeline.faults if fault.in_place]
+        self.crashes = [fault for fault in self.faults if fault.impact.crashes]
+        self.cuts = [fault for fault in self.faults if fault.impact.disconnects]
         self.struck = {fault.invoked: get_affected_nodes(fault.value) & self.serving for fault in self.faults}
+        # A primary that has just restarted has the role before a poll sees it again.
         self.hit_primaries = {
-            fault.invoked: self.struck[fault.invoked] & _find_last_primaries(events, fault.start) for fault in self.crashes
+            fault.invoked: self.struck[fault.invoked] & timeline.polls.find_last_primaries(fault.start) for fault in self.crashes
         }
         # The faults that, alone or together, had all these nodes down at once.
-        self.total_crashes = {index for down in faults.all_down if self.serving <= set(down.nodes) for index in down.faults}
-        self.takeovers = list(_find_takeovers(events, self.faults))
+        self.total_crashes = {index for down in timeline.all_down if self.serving <= set(down.nodes) for index in down.faults}
+        self.takeovers = list(_find_takeovers(timeline, self.faults))
         self.loses_without_crashes = _loses_writes_to_the_end(self)
 
 
-def _find_last_primaries(events: Sequence[Mapping[str, Any]], time: int) -> frozenset[str]:
-    """Return the nodes that were last seen as primaries. One that has just restarted has the role before a poll sees it again."""
-    seen = [event["primaries"] for event in events if event["event"] == "primary-changed" and event["time"] <= time]
-    return frozenset(seen[-1] if seen else ())
-
-
-def _find_takeovers(events: Sequence[Mapping[str, Any]], faults: Sequence[FaultInterval]) -> Iterator[Takeover]:
-    polls = {event["time"]: frozenset(event["primaries"]) for event in events if event["event"] == "primary-changed"}
-    for seen in find_failovers(events, faults):
+def _find_takeovers(timeline: Timeline, faults: Sequence[FaultInterval]) -> Iterator[Takeover]:
+    polls = {poll.time: poll.primaries for poll in timeline.polls.seen}
+    for seen in (failover.time for failover in timeline.failovers):
         causes = [fault for fault in faults if fault.start <= seen <= _get_end(fault) + AFTERMATH_NS]
         began = min((fault.start for fault in causes), default=seen - AFTERMATH_NS)
         earlier = [primaries for time, primaries in polls.items() if time < seen]
         later = {time: primaries for time, primaries in polls.items() if time >= seen}
         successors = next(iter(later.values())) - earlier[-1]
         # In a sharded system, the poll before may already lack the primary that was down.
-        deposed = earlier[-1] | max(reversed(earlier), key=lambda primaries: len(primaries) >= len(earlier[0]))
+        deposed = earlier[-1] | max(reversed(earlier), key=lambda primaries: len(primaries) >= timeline.polls.usual_count)
         # An isolated primary goes on until it learns of its successor.
         stepped_down = next((time for time, primaries in later.items() if not deposed <= primaries), inf)
         yield Takeover(began - LAG_NS, stepped_down, max(began, seen - NOTICE_NS), deposed, successors)
@@ -87,7 +77,8 @@ def _find_comebacks(
 ) -> Iterator[Takeover]:
     """Yield the periods in which a replaced primary woke up or restarted, and still believed that it had the role."""
     for fault in causes:
-        if fault.end is not None and get_effect(fault) in (*CRASHING_EFFECTS, "pause") and get_affected_nodes(fault.value) & deposed:
+        was_away = fault.impact.crashes or fault.impact.state == "paused"
+        if fault.end is not None and was_away and get_affected_nodes(fault.value) & deposed:
             yield Takeover(fault.certain[1] or fault.end, fault.end + LAG_NS, 0, deposed, successors)
     times = list(polls)
     for time, next_time in zip(times, [*times[1:], inf], strict=True):
@@ -147,7 +138,7 @@ def blame_lone_copy(write: Write, evidence: Evidence) -> set[str]:
     """Fit a write that was acknowledged while one node was apart from all others, and that a failover or a power cut took from it."""
     active = [fault for fault in evidence.faults if fault.certain[0] <= write.call.time and write.ack.time <= _get_end(fault)]
     losers = blame_failover(write, evidence) | blame_power_cut(write, evidence)
-    primaries = set(list_primaries_at(evidence.terms, write.ack.time))
+    primaries = set(evidence.timeline.list_primaries_at(write.ack.time))
     alone = {node for node in losers if evidence.serving - {node} <= find_separated({node}, active)}
     return {node for node in alone if primaries <= {node}}  # otherwise the other side may have acknowledged it
 
@@ -156,7 +147,7 @@ def find_separated(nodes: Collection[str], faults: Sequence[FaultInterval]) -> s
     """Return the nodes that these faults keep down, or cut off from the given ones."""
     separated: set[str] = set()
     for fault in faults:
-        if get_effect(fault) in CRASHING_EFFECTS | CUTTING_EFFECTS:
+        if fault.impact.crashes or fault.impact.disconnects:
             struck = get_struck_nodes(fault.value)
             other_side = get_affected_nodes(fault.value) - struck
             separated |= other_side if other_side and not struck.isdisjoint(nodes) else struck
@@ -177,7 +168,7 @@ def blame_crash(write: Write, evidence: Evidence) -> set[str]:
 
 def blame_power_cut(write: Write, evidence: Evidence) -> set[str]:
     """Fit a write that is among the last before a power cut."""
-    cuts = [crash for crash in _list_crashes_after(write, evidence) if get_effect(crash) == POWER_EFFECT]
+    cuts = [crash for crash in _list_crashes_after(write, evidence) if crash.impact.cuts_power]
     return {node for cut in cuts if write.lacking or _can_spread(cut, evidence) for node in evidence.struck[cut.invoked]}
 
 
@@ -228,7 +219,7 @@ def blame_replica_read(read: Op, evidence: Evidence) -> set[str]:
     """Fit a stale read on a node that was not the primary, or was one that had been cut off. A proxy does not say which node answered."""
     if read.node is None or read.node not in evidence.serving:
         return set()
-    if list_primaries_at(evidence.terms, read.time) != [read.node]:
+    if evidence.timeline.list_primaries_at(read.time) != [read.node]:
         return {read.node}
     active = [cut for cut in evidence.cuts if cut.start <= read.time <= _get_end(cut) + LAG_NS]
     return {read.node} if any(read.node in evidence.struck[cut.invoked] for cut in active) else set()
@@ -238,7 +229,7 @@ def blame_paused_read(read: Op, evidence: Evidence) -> set[str]:
     """Fit a stale read that ended as a paused node resumed. Another node may have relied on that one's answer."""
     blamed: set[str] = set()
     for cut in evidence.cuts:
-        if get_effect(cut) == "pause" and cut.start <= read.time and abs(read.time - _get_end(cut)) <= LAG_NS:
+        if cut.impact.state == "paused" and cut.start <= read.time and abs(read.time - _get_end(cut)) <= LAG_NS:
             blamed |= evidence.struck[cut.invoked]
     return blamed
 

@@ -17,11 +17,9 @@ from splitbrain.harness.check.interface.protocol import CheckContext, Checker
 from splitbrain.harness.check.jobs.budget import Job, run_jobs
 from splitbrain.harness.check.jobs.case import Case, CheckRequest
 from splitbrain.harness.check.losses.accepted_loss import UNDECIDED, CountsLosses, check_after_erasing, doubt_count
-from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, POWER_EFFECT, Evidence, blame_lone_copy, find_separated, is_last_before
+from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, Evidence, blame_lone_copy, find_separated, is_last_before
 from splitbrain.harness.check.losses.write_fates import Write, find_fates
-from splitbrain.harness.check.timeline.causes import get_effect, read_run_faults
 from splitbrain.harness.check.timeline.intervals import FaultInterval
-from splitbrain.harness.check.timeline.windows import list_suspects
 from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, LOSS_UNPROMISED
 from splitbrain.harness.core.fixes import RISKS_EVENT, RecordedRisks, UnsyncedReplicas
 from splitbrain.harness.core.util.formatting import format_count
@@ -53,21 +51,19 @@ class _PowerCuts:
     """
 
     def __init__(self, case: Case, verdict: Verdict, recorded: RecordedRisks, replicas: Sequence[str]) -> None:
-        events = case.context.events
-        faults = read_run_faults(case.history, events, case.context.servers)
-        self._evidence = Evidence(faults, find_fates(case.history, events, verdict.at_end), events, replicas)
+        self._evidence = Evidence(case.timeline, find_fates(case.timeline, verdict.at_end), replicas)
         self._mechanisms = {mechanism for found in recorded.found for mechanism in found.risk.mechanisms}
         self.lost = self._evidence.fates.lost
-        self.every = [crash for crash in self._evidence.crashes if get_effect(crash) == POWER_EFFECT]
+        self.every = [crash for crash in self._evidence.crashes if crash.impact.cuts_power]
         self.total: list[FaultInterval] = []
         self.lone: list[FaultInterval] = []
-        suspects = list_suspects(faults, events)
+        suspects = case.timeline.suspects
         for cut in self.every:
             struck = self._evidence.struck[cut.invoked]
             if "max_loss_s" in cut.value or not struck:
                 continue
             acting = [suspect for suspect in suspects if suspect.can_act(cut.start, cut.certain[0])]
-            unpowered = {node for suspect in acting if get_effect(suspect.fault) == POWER_EFFECT for node in suspect.struck}
+            unpowered = {node for suspect in acting if suspect.fault.impact.cuts_power for node in suspect.struck}
             back = max(suspect.until for suspect in acting if suspect.fault.invoked == cut.invoked)
             overlapping = [suspect.fault for suspect in suspects if suspect.can_act(cut.start, back)]
             if unpowered.issuperset(replicas):

@@ -14,6 +14,7 @@ from math import inf
 from typing import Any, NamedTuple
 
 from splitbrain.harness.check.losses.moments import ReadResult, find_gaps
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.behind import find_behind_event
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.verdict import AtEnd
@@ -109,8 +110,9 @@ class _Contents:
         return frozenset(node for node, values in self.shown[item.key].items() if item.value not in values)
 
 
-def find_fates(history: History, events: Sequence[Any], at_ends: Sequence[AtEnd]) -> Fates:
+def find_fates(timeline: Timeline, at_ends: Sequence[AtEnd]) -> Fates:
     """Return the fates of a run's writes; none unless the checkers found that some are missing at the end."""
+    history, events = timeline.history, timeline.events
     incomplete = [at_end for at_end in at_ends if at_end.on_no_node or at_end.on_some_nodes]
     final_start = next((event["time"] for event in events if event["event"] == "phase" and event["phase"] == "final"), None)
     if not incomplete or final_start is None:
@@ -122,7 +124,7 @@ def find_fates(history: History, events: Sequence[Any], at_ends: Sequence[AtEnd]
     if incomplete[0].of not in ("adds", "appends", "enqueues"):
         return Fates()
     contents = _Contents(history.calls(), final_start)
-    fates = _find_element_fates(history, contents, _find_rival_primaries(events))
+    fates = _find_element_fates(history, contents, timeline.polls.find_rivals())
     if find_behind_event(events):  # what an application still showed in the final phase came from its cache
         fates.lost = [write._replace(shown_at=write.call.time) if write.shown_at >= final_start else write for write in fates.lost]
     fates.lost = [_apply_window(write, incomplete[0]) for write in fates.lost if _is_counted(write, incomplete[0])]
@@ -197,15 +199,7 @@ def _apply_window(write: Write, at_end: AtEnd) -> Write:
     return write._replace(missed_at=missed_at) if missed_at >= write.ack.time else write
 
 
-def _find_rival_primaries(events: Sequence[Any]) -> set[str]:
-    """Return the nodes that were promoted while a former primary kept the role to the end."""
-    polls = [set(event["primaries"]) for event in events if event["event"] == "primary-changed"]
-    if not polls or len(polls[-1]) <= len(polls[0]):
-        return set()
-    return polls[-1] - polls[0]
-
-
-def _find_element_fates(history: History, contents: _Contents, rivals: set[str]) -> Fates:
+def _find_element_fates(history: History, contents: _Contents, rivals: frozenset[str]) -> Fates:
     on_no_node: dict[str, dict[str, Write]] = {}  # by key and value
     on_some_nodes, kept = [], []
     for item, write in contents.elements.items():

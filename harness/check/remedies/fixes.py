@@ -16,7 +16,7 @@ from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES, Evidence, is_last_before_total_crash
 from splitbrain.harness.check.losses.write_fates import Write, find_fates, take_sample
 from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES, TORN_FILE, select_repairs
-from splitbrain.harness.check.timeline.causes import read_run_faults
+from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
 from splitbrain.harness.core.fixes import RISKS_EVENT, Fix, FoundRisk, Mechanism, RecordedRisks
 from splitbrain.harness.core.op import OK, Op
@@ -50,8 +50,8 @@ def select_fixes(case: Case, results: Results) -> list[Fix]:
     has_suspects = is_about_data and (recorded.found or recorded.unread)
     if not has_suspects and BROKEN_NODE_TYPES.isdisjoint(results.broken):
         return []
-    fates = find_fates(case.history, events, results.at_end)
-    evidence = Evidence(read_run_faults(case.history, events, case.context.servers), fates, events, case.context.servers)
+    fates = find_fates(case.timeline, results.at_end)
+    evidence = Evidence(case.timeline, fates, case.context.servers)
     fixes = _explain_symptoms(case, results, recorded, evidence) if has_suspects else []
     repairs = select_repairs(case, results, evidence, recorded.found)
     # If no setting repairs a torn file, syncing it at least makes the damage rare.
@@ -66,13 +66,11 @@ def list_open_risks(run: Path, failure: Failure) -> list[Fix]:
         recorded = _read_recorded(events)
     except msgspec.ValidationError:  # the run's own check reports a damaged event
         return []
-    terms = [set(event.get("primaries", ())) for event in events if event["event"] == "primary-changed"]
-    terms = [primaries for primaries in terms if primaries]
-    has_failed_over = any(primaries - terms[0] for primaries in terms)
+    polls = Polls(events)  # the history is not needed, and may be large
     mechanisms = set(failure.loses_by)
-    if has_failed_over or (failure.expects is Expectation.RETURN and recorded.fails_over):  # any node may be the first to return
+    if polls.has_promotion or (failure.expects is Expectation.RETURN and recorded.fails_over):  # any node may be the first to return
         mechanisms.add("failover")
-    elif terms or len(_list_serving(events)) == 1:  # otherwise the node catches up from the others
+    elif polls.seen or len(_list_serving(events)) == 1:  # otherwise the node catches up from the others
         mechanisms.update(failure.loses_unreplaced_by)
     return _list_risks(events, mechanisms)
 

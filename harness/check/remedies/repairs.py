@@ -7,14 +7,12 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.check.jobs.case import Case
-from splitbrain.harness.check.losses.mechanisms import POWER_EFFECT, Evidence
-from splitbrain.harness.check.timeline.causes import get_effect
+from splitbrain.harness.check.losses.mechanisms import Evidence
 from splitbrain.harness.core.fixes import Change, Fix, FoundRisk
 from splitbrain.harness.store.results import Results
 
 RESTART, TORN_FILE = "restart", "torn-file"  # the mechanisms of repairs; the second needs a power cut
 BROKEN_NODE_TYPES = frozenset({"not-recovered", "unexpected-exit"})
-DAMAGING_EFFECTS = frozenset({"disk:damage", "disk:full", "disk:eio", "disk:call"})  # they cause the same lines
 
 
 class Repair(NamedTuple):
@@ -84,14 +82,14 @@ REPAIRS = (
 
 def select_repairs(case: Case, results: Results, evidence: Evidence, risks: Sequence[FoundRisk]) -> list[Fix]:
     """Return a fix for each known reason that a node has logged since the first crash."""
-    effects = {get_effect(fault) for fault in evidence.faults}
-    if not evidence.crashes or effects & DAMAGING_EFFECTS:
+    has_bad_disk = any(fault.impact.disk in ("damaged", "failing") for fault in evidence.faults)  # it causes the same lines
+    if not evidence.crashes or has_bad_disk:
         return []
     witnesses = [anomaly.witness for anomaly in results.anomalies if anomaly.type in BROKEN_NODE_TYPES]
     broken = {witness.get("node") for witness in witnesses}
     fixes = []
     for repair in REPAIRS:
-        crashes = [crash for crash in evidence.crashes if repair.mechanism == RESTART or get_effect(crash) == POWER_EFFECT]
+        crashes = [crash for crash in evidence.crashes if repair.mechanism == RESTART or crash.impact.cuts_power]
         at_risk = [node for found in risks if found.risk.change and repair.needs in found.risk.change.settings for node in found.nodes]
         if not crashes or (repair.needs and not at_risk):
             continue

@@ -18,7 +18,6 @@ import msgspec
 from splitbrain.harness.check.interface.protocol import Checker, Otherwise, known_models
 from splitbrain.harness.check.jobs.budget import Job, run_jobs
 from splitbrain.harness.check.jobs.case import Case, CheckRequest, is_builtin_check
-from splitbrain.harness.check.timeline.intervals import fault_intervals
 from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
@@ -187,7 +186,7 @@ def _is_after_first_fault(case: Case, verdict: Verdict) -> bool:
     """
     if not case.context.is_run:
         return False
-    return any(fault.first < _find_first_violation(verdict) for fault in fault_intervals(case.history) if not fault.skipped)
+    return any(fault.first < _find_first_violation(verdict) for fault in case.timeline.faults if not fault.skipped)
 
 
 def _find_first_violation(verdict: Verdict) -> float:

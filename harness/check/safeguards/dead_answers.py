@@ -16,12 +16,12 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.intervals import (
-    SILENCING_KINDS,
     FaultInterval,
-    fault_intervals,
     get_affected_nodes,
     get_heal_evidence,
 )
+from splitbrain.harness.check.timeline.node_states import NodeState
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.util.node_labels import find_nodes_event
@@ -49,7 +49,7 @@ class Downtime(NamedTuple):
 def check_dead_answers(history: History, context: CheckContext) -> dict[str, Verdict]:
     """Return an unknown verdict, under its name, if a node answered while it was down. Otherwise return none."""
     try:
-        downtimes = list(_list_downtimes(history, context.events)) if context.is_run else []
+        downtimes = list(_list_downtimes(context.get_timeline(history))) if context.is_run else []
         return _check_downtimes(downtimes, history, context)
     except HistoryError:  # the checkers have paired the same ops, and report that
         return {}
@@ -69,16 +69,17 @@ def _check_downtimes(downtimes: Sequence[Downtime], history: History, context: C
     return {ANSWERED_WHILE_DOWN: Verdict.unknown(ANSWERED_WHILE_DOWN, headline, detail, HINT)}
 
 
-def _list_downtimes(history: History, events: Events) -> Iterator[Downtime]:
-    faults = fault_intervals(history)
-    for fault in faults:
-        start, end = fault.certain
-        if fault.kind not in SILENCING_KINDS or not fault.in_place or fault.unverified or fault.over or end is None or fault.last is None:
+def _list_downtimes(timeline: Timeline) -> Iterator[Downtime]:
+    for period in timeline.states:
+        fault = period.fault
+        if period.state not in (NodeState.DOWN, NodeState.PAUSED) or period.end is None or fault.last is None:
             continue
-        for node, state in _list_held_nodes(get_heal_evidence(history.ops[fault.last].value, fault.invoked)):
-            down = Downtime(node, state, start, end)
-            if not _may_have_restarted(down, fault, faults, events):
-                yield down
+        held = dict(_list_held_nodes(get_heal_evidence(timeline.history.ops[fault.last].value, fault.invoked)))
+        if period.node not in held:
+            continue
+        down = Downtime(period.node, held[period.node], period.start, period.end)
+        if not _may_have_restarted(down, fault, timeline.faults, timeline.events):
+            yield down
 
 
 def _list_held_nodes(heal: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
@@ -94,7 +95,7 @@ def _list_held_nodes(heal: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
 def _may_have_restarted(down: Downtime, own: FaultInterval, faults: Sequence[FaultInterval], events: Events) -> bool:
     """Return True if the node exited or was taken down again meanwhile, so that it may have been up in between."""
     exits = [event["time"] for event in events if event["event"] in EXIT_EVENTS and event.get("node") == down.node]
-    others = [fault for fault in faults if fault is not own and fault.kind in SILENCING_KINDS]
+    others = [fault for fault in faults if fault is not own and fault.impact.silences]
     injections = [fault.start for fault in others if down.node in get_affected_nodes(fault.value)]
     return any(own.start <= time <= down.end for time in (*exits, *injections))
 

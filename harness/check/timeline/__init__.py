@@ -1,1 +1,1 @@
-"""What happened to the nodes during a run, and when: faults, primaries and failovers."""
+"""What happened to the nodes during a run, and when: faults, roles and node states. `timeline.py` brings them together."""

@@ -14,13 +14,14 @@ from math import inf
 from typing import Any, NamedTuple
 
 from splitbrain.harness.check.timeline.fault_words import MAX_NAMED_NODES, PARTICIPLES, name_nodes
+from splitbrain.harness.check.timeline.impacts import UNKNOWN_IMPACT, read_impact
 from splitbrain.harness.check.timeline.stalls import describe_stall
 from splitbrain.harness.clusters.backends.client_names import involves_clients, is_client_group
 from splitbrain.harness.core.op import INFO, OK
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.history.history import Call, History
 
 DISPLAY_NAMES = {"clients": "broken connection", "power": "power cut"}  # for faults whose name does not fit into a phrase
-SILENCING_KINDS = frozenset({"kill", "stop", "pause", "power", "restart", "delete", "bit_flip", "chunks", "truncate"})  # nodes are down
 ISOLATING_SHAPES = ("split", "one", "halves", "majority", "minority", "minority-third", "primary", "alone")
 MAX_NAMED_LINKS = 2
 TURN_KINDS = {"rolling": "restart", "upgrade": "upgrade"}  # a fault that takes the nodes in turn -> what it does to each
@@ -37,6 +38,7 @@ class FaultInterval(NamedTuple):
     certain    the times between which it was certainly in effect: from its completion until its heal began. If it is `over`, these are the
     times of its op, and it was in effect at some moment between them.
     unverified why it does not count although it was `in_place`: its heal found that it had lapsed, or that traffic had bypassed it
+    impact     what it does to its nodes
     """
 
     kind: str
@@ -53,6 +55,7 @@ class FaultInterval(NamedTuple):
     certain: tuple[int, int | None] = (0, 0)
     over: bool = False
     unverified: str = ""
+    impact: Impact = UNKNOWN_IMPACT
 
     @property
     def evidence(self) -> dict[str, Any]:
@@ -104,7 +107,7 @@ def format_fault_phrase(fault: FaultInterval) -> str:
 
 def _format_links(fault: FaultInterval) -> str:
     """Summarize a fault's links. Return "" if they are few enough to be listed."""
-    if isolated := _find_isolated(fault, None):
+    if isolated := find_isolated(fault, None):
         return f"isolating {_format_side(isolated)}"
     if sides := _format_partition(fault.value):
         return sides
@@ -157,7 +160,7 @@ def _name_new_version(fault: FaultInterval) -> str:
 
 def _find_action(fault: FaultInterval, node_count: int) -> tuple[list[str], str]:
     """Return the nodes that a fault singles out, and what it did to them."""
-    if isolated := _find_isolated(fault, node_count):
+    if isolated := find_isolated(fault, node_count):
         return isolated, "isolated"
     struck = sorted(get_struck_nodes(fault.value))
     if fault.kind == "membership" and fault.evidence.get("added"):
@@ -182,9 +185,9 @@ def _find_action(fault: FaultInterval, node_count: int) -> tuple[list[str], str]
     return struck, "partitioned in a ring" if _get_shape(fault.value) == "majorities-ring" else PARTICIPLES["partition"]
 
 
-def _find_isolated(fault: FaultInterval, node_count: int | None) -> list[str]:
+def find_isolated(fault: FaultInterval, node_count: int | None) -> list[str]:
     """Return the nodes that a partition cut off from all others, or []. The shape tells, even if a proxy still reaches both sides."""
-    if fault.kind != "partition":
+    if fault.impact.state != "isolated":
         return []
     sides, shape = _find_node_sides(fault.value), _get_shape(fault.value)
     if sides is None:
@@ -233,7 +236,7 @@ def list_fault_labels(fault: FaultInterval, node_count: int) -> list[str]:
         return [f"from {first} to {second}", f"{first}→{second}"]
     if fault.kind != "partition":  # the links are slow or lossy, but not cut
         return [f"between {first} and {second}", f"{first}↔{second}"]
-    is_from_all = bool(_find_isolated(fault, node_count))
+    is_from_all = bool(find_isolated(fault, node_count))
     return [f"{first} cut off from {second}", *([f"{first} cut off", first] if is_from_all else [f"{first} | {second}"])]
 
 
@@ -395,6 +398,7 @@ def _make_interval(injection: Call, heal: Call | None) -> FaultInterval:
         certain=certain,
         over=over,
         unverified=unverified,
+        impact=read_impact(injection.invoke.f, value),
     )
     if fault.is_forced_stop and completion is not None:  # a failed injection undoes itself
         return fault._replace(end=completion.time, last=completion.index, certain=(completion.time, completion.time))

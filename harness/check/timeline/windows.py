@@ -9,16 +9,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from math import inf
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from splitbrain.harness.check.timeline.causes import DATA_LOSS_EFFECTS, RunFaults, get_effect
 from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes, get_struck_nodes
+from splitbrain.harness.check.timeline.node_states import Absence
+from splitbrain.harness.check.timeline.primary_polls import Term
 from splitbrain.harness.check.timeline.primary_terms import list_primaries_at
 from splitbrain.harness.core.op import INFO
-from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED, Change
-
-CUTTING_EFFECTS = frozenset({"links", "flap", "pause"})
-LATENT_EFFECT = "disk:damage"  # a damaged file does its harm whenever it is read
+from splitbrain.harness.core.verdict import Downtime
+from splitbrain.harness.history.history import History
 
 
 class Suspect(NamedTuple):
@@ -40,14 +39,14 @@ class Suspect(NamedTuple):
 
     def disrupts(self, nodes: Collection[str]) -> bool:
         """Return whether it stopped or cut off one of these nodes."""
-        is_disruptive = get_effect(self.fault) in DATA_LOSS_EFFECTS | CUTTING_EFFECTS
+        is_disruptive = self.fault.impact.may_lose_data or self.fault.impact.disconnects
         return self.took_all_down or (is_disruptive and not self.struck.isdisjoint(nodes))
 
     def rank(self, nodes: Collection[str]) -> tuple[bool, ...]:
         """Return a key that sorts the likelier cause of a violation on these nodes first."""
-        effect = get_effect(self.fault)
+        impact = self.fault.impact
         is_near = not get_affected_nodes(self.fault.value).isdisjoint(nodes)
-        signs = (self.took_all_down, self.interrupts(nodes), effect in DATA_LOSS_EFFECTS, effect in CUTTING_EFFECTS, is_near)
+        signs = (self.took_all_down, self.interrupts(nodes), impact.may_lose_data, impact.disconnects, is_near)
         return tuple(not sign for sign in signs)
 
     def spares(self, nodes: Collection[str], node_count: int) -> bool:
@@ -57,35 +56,26 @@ class Suspect(NamedTuple):
         return 0 < 2 * len(self.struck) < node_count and self.struck.isdisjoint(self.primaries)
 
 
-def list_suspects(faults: RunFaults, events: Sequence[Mapping[str, Any]]) -> list[Suspect]:
+def list_suspects(
+    history: History,
+    faults: Sequence[FaultInterval],
+    terms: Sequence[Term],
+    all_down: Sequence[Downtime],
+    absences: Mapping[int, Mapping[str, Absence]],
+) -> list[Suspect]:
     """Return a run's faults in order, each with the time until which it could act. One of unknown outcome may have acted too."""
-    rejoined = _read_absence_ends(events)
-    took_all_down = {index for downtime in faults.all_down for index in downtime.faults}
-    unknown = {call.invoke.index for call in faults.history.calls(nemesis=True) if call.outcome == INFO}
+    took_all_down = {index for downtime in all_down for index in downtime.faults}
+    unknown = {call.invoke.index for call in history.calls(nemesis=True) if call.outcome == INFO}
     suspects = []
-    for fault in faults.intervals:
+    for fault in faults:
         if not fault.in_place and fault.invoked not in unknown and not fault.is_forced_stop:
             continue
-        lifted = inf if fault.end is None or get_effect(fault) == LATENT_EFFECT else fault.end
-        until = max([lifted, *rejoined.get(fault.invoked, {}).values()])
-        primaries = frozenset(list_primaries_at(faults.terms, fault.start))
+        is_latent = fault.impact.disk == "damaged"  # a damaged file does its harm whenever it is read
+        lifted = inf if fault.end is None or is_latent else fault.end
+        until = max([lifted, *(absence.end for absence in absences.get(fault.invoked, {}).values())])
+        primaries = frozenset(list_primaries_at(terms, fault.start))
         suspects.append(Suspect(fault, until, get_struck_nodes(fault.value), primaries, fault.invoked in took_all_down))
     return suspects
-
-
-def _read_absence_ends(events: Sequence[Mapping[str, Any]]) -> dict[int, dict[str, float]]:
-    """Return injection -> node -> when it was back, or was removed and so would never be."""
-    ends: dict[int, dict[str, float]] = {}
-    for event in events:
-        if event["event"] == "rejoining":
-            ends.setdefault(event["of"], {}).update(dict.fromkeys(event["nodes"], inf))
-        elif event["event"] == "rejoined":
-            ends.setdefault(event["of"], {})[event["node"]] = event["time"]
-        elif event["event"] == NODE_CHANGED and event["change"] == Change.REMOVED:
-            for by_node in ends.values():
-                if by_node.get(event["node"]) == inf:
-                    by_node[event["node"]] = event["time"]
-    return ends
 
 
 def select_candidates(suspects: Iterable[Suspect], begin: float, end: float, nodes: Collection[str]) -> list[Suspect]:

@@ -19,6 +19,7 @@ from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.conditions import FaultCondition
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.optional import Defaults, with_defaults
 from splitbrain.harness.core.protocols.points import Hit
 from splitbrain.harness.core.protocols.target import Access, Target
@@ -140,6 +141,7 @@ class FaultDefaults(Defaults, Protocol):
     """The optional members of a `Fault`, which describes them."""
 
     consequences: ClassVar[Sequence[Consequence]] = (Consequence.UNKNOWN,)
+    impact: ClassVar[Impact | None] = None
     provokes: ClassVar[Sequence[FaultCondition]] = ()
     instant: ClassVar[bool] = False
     long: ClassVar[bool] = False
@@ -161,6 +163,11 @@ class FaultDefaults(Defaults, Protocol):
     def in_turn(params: Mapping[str, Any]) -> bool:
         return False
 
+    def get_impact(self, params: Mapping[str, Any]) -> Impact | None:
+        if self.impact is not None and self.in_turn(params):
+            return msgspec.structs.replace(self.impact, is_staggered=True)
+        return self.impact
+
 
 class Fault(FaultDefaults, Protocol):
     """A kind of fault.
@@ -173,6 +180,9 @@ class Fault(FaultDefaults, Protocol):
     `token` is the fault id: it identifies one injection, so that overlapping faults are healed independently.
 
     `consequences` is a tuple of what it can do to a node (`Consequence`). Without it, the fault counts as a danger to any existing data.
+
+    `impact` is what it does to its nodes (`Impact`), and is recorded with each injection. Without it, the checks do not know that a node
+    was down or cut off. If it depends on the parameters, define the method `get_impact(params)` instead.
 
     Other optional members, which are empty or False by default:
 

@@ -19,6 +19,7 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.experiments.search.availability import TimedFeature, describe_availability, extract_timed_availability
 from splitbrain.harness.history.history import History
@@ -157,14 +158,13 @@ def _extract_log_features(lines: Mapping[str, Sequence[LogLine]]) -> Iterator[Ti
         yield f"order {first} > {second}: {'same' if first_node == second_node else 'other'} node", time
 
 
-def _extract_primary_features(events: Iterable[Mapping[str, Any]]) -> Iterator[TimedFeature]:
+def _extract_primary_features(events: Sequence[Mapping[str, Any]]) -> Iterator[TimedFeature]:
     """Yield the recent sequence of primaries at each change. Nodes are numbered by first appearance, as in 1 > 1+2 > 2."""
     numbers: dict[str, int] = {}
     steps = []
-    for event in events:
-        if event["event"] == "primary-changed":
-            steps.append("+".join(map(str, sorted(numbers.setdefault(node, len(numbers) + 1) for node in event["primaries"]))))
-            yield f"primaries {' > '.join(steps[-4:])}", int(event["time"])
+    for poll in Polls(events).seen:
+        steps.append("+".join(map(str, sorted(numbers.setdefault(node, len(numbers) + 1) for node in sorted(poll.primaries)))))
+        yield f"primaries {' > '.join(steps[-4:])}", poll.time
 
 
 def _extract_error_features(history: History) -> Iterator[TimedFeature]:

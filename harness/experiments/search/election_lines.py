@@ -23,7 +23,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.check.timeline.primary_terms import TERM_BEGAN, TERM_ENDED
+from splitbrain.harness.check.timeline.primary_polls import TERM_BEGAN, TERM_ENDED
 from splitbrain.harness.experiments.reductions import Line, parse_schedule_time
 from splitbrain.harness.experiments.search.behaviour import make_log_template
 from splitbrain.harness.store.logs import LogLine

@@ -33,7 +33,7 @@ class MergedLog:
 
     def __init__(self, case: Case, results: Results) -> None:
         self._folder = Path(case.path)
-        self._scene = Scene(case.history, results, case.context.events)
+        self._scene = Scene(case.timeline, results)
         self._nodes = case.context.nodes
         self._clock = read_clock(case.context.events)
         self._files = find_service_logs(self._folder / "logs")

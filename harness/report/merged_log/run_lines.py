@@ -8,9 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.check.timeline.episodes import list_plays
 from splitbrain.harness.check.timeline.intervals import FaultInterval, describe_value, get_heal_evidence, name_fault
-from splitbrain.harness.check.timeline.primary_terms import find_primary_terms
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.util.formatting import merge_repeats
 from splitbrain.harness.core.util.node_labels import label_nodes, split_quoted_output
@@ -53,7 +51,7 @@ def _describe_event(event: Mapping[str, Any]) -> Iterator[Line]:
 
 
 def _describe_episodes(scene: Scene, node_count: int) -> Iterator[Line]:
-    for play in list_plays(scene.faults, scene.events):
+    for play in scene.timeline.plays:
         steps = ", then ".join(merge_repeats(name_fault(fault, node_count) for fault in play.faults))
         yield play.start, "episode", f"{play.name}: {steps}"
 
@@ -106,7 +104,7 @@ def _list_started_nodes(evidence: Mapping[str, Any]) -> Sequence[str]:
 
 
 def _describe_primaries(scene: Scene) -> Iterator[Line]:
-    for term in find_primary_terms(scene.events, scene.faults):
+    for term in scene.timeline.terms:
         yield term.start, "primary", f"{term.node} is seen as primary"
         if term.end is not None:
             yield term.end, "primary", f"{term.node} is no longer seen as primary"

@@ -10,7 +10,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals, format_fault_phrase
+from splitbrain.harness.check.timeline.intervals import FaultInterval, format_fault_phrase
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.history.history import History
 
@@ -30,9 +31,9 @@ class FaultRow(NamedTuple):
     wrong: bool
 
 
-def build_fault_table(history: History) -> list[FaultRow]:
+def build_fault_table(timeline: Timeline) -> list[FaultRow]:
     """Return a row for each injected fault, in order, up to MAX_ROWS."""
-    return [_build_row(fault, history) for fault in fault_intervals(history)[:MAX_ROWS]]
+    return [_build_row(fault, timeline.history) for fault in timeline.faults[:MAX_ROWS]]
 
 
 def _build_row(fault: FaultInterval, history: History) -> FaultRow:

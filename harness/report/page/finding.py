@@ -5,13 +5,12 @@ The text comes from `explain.py`, and the picture from the package `pictures`.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from splitbrain.harness.check.interface.inside import get_period
 from splitbrain.harness.check.timeline.intervals import format_fault_phrase
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.verdict import Anomaly, Wrote
-from splitbrain.harness.history.history import History
 from splitbrain.harness.report.explain import explain_anomaly
 from splitbrain.harness.report.meanings import describe_anomaly
 from splitbrain.harness.report.pictures.draw import draw_anomaly
@@ -38,9 +37,9 @@ class Finding(NamedTuple):
     faults: list[str]
 
 
-def build_finding(anomaly: Anomaly, history: History, results: Results, events: Sequence[Mapping[str, Any]] = ()) -> Finding:
-    """Return one anomaly with its explanation and its picture. `events` are those of the run, if there was one."""
-    scene = Scene(history, results, events)
+def build_finding(anomaly: Anomaly, timeline: Timeline, results: Results) -> Finding:
+    """Return one anomaly with its explanation and its picture."""
+    history, scene = timeline.history, Scene(timeline, results)
     times = [history.ops[index].time / 1e9 for index in anomaly.ops] or [time / 1e9 for time in get_period(anomaly) or ()]
     name = anomaly.kind if anomaly.type == "nonlinearizable" and anomaly.kind else anomaly.type
     key = f", key {anomaly.key}" if anomaly.key is not None else ""

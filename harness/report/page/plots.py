@@ -29,8 +29,9 @@ from bokeh.models import (
 from bokeh.plotting import figure
 
 from splitbrain.harness.check.interface.inside import get_period
-from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals, format_fault_phrase, list_fault_labels
-from splitbrain.harness.check.timeline.primary_terms import Term, find_primary_terms
+from splitbrain.harness.check.timeline.intervals import FaultInterval, format_fault_phrase, list_fault_labels
+from splitbrain.harness.check.timeline.primary_polls import Term
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.util.formatting import escape_line, shorten
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdict import Anomaly
@@ -97,24 +98,22 @@ class BarLabel(NamedTuple):
     text: str = ""
 
 
-def build_plots(
-    history: History, run: RunData, anomalies: Sequence[Anomaly], failures: list[str] | None = None, events: Sequence[Event] = ()
-) -> Any:
+def build_plots(timeline: Timeline, run: RunData, anomalies: Sequence[Anomaly], failures: list[str] | None = None) -> Any:
     """Return a column of all plots that the run has data for. A plot that fails is left out and added to `failures`.
 
-    `events` name nodes as the history does, whereas those of `run` may have the user's names.
+    The timeline names nodes as the history does, whereas the events of `run` may have the user's names.
     """
     results = run.results
-    events = events or run.events
+    history = timeline.history
     calls = Calls(history)
-    faults = fault_intervals(history)
+    faults = timeline.faults
     limits = (calls.start - calls.span / 200, calls.stop + calls.span / 200)
     time_axis = Range1d(*limits, bounds=limits, name="time", tags=["seconds" if calls.timed else "positions"])
     plotters: list[tuple[str, Callable[[], Iterable[Any]]]] = [
         ("faults", partial(_plot_faults, faults, run, anomalies, calls, time_axis)),
         ("outages", partial(_plot_costs, results, time_axis, calls.stop)),
         ("Kubernetes' reactions", partial(_plot_reactions, run, time_axis)),
-        ("primaries", lambda: _plot_primaries(find_primary_terms(events, faults), results, time_axis, calls.stop)),
+        ("primaries", lambda: _plot_primaries(timeline.terms, results, time_axis, calls.stop)),
         ("operations", lambda: [_plot_operations(history, calls, results, anomalies, time_axis)]),
         ("latency", partial(_plot_latency, calls, time_axis)),
         ("operations by node", partial(_plot_by_node, calls, results, time_axis)),

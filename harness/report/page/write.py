@@ -110,7 +110,7 @@ def render_page(case: Case, results: Results, check_options: Sequence[str] = (),
     groups = [(group, _prepare_examples(group, lead, case, results, failures)) for group in group_anomalies(results, lead)]
     faults: list[FaultRow] = []
     with isolate_failure("the table of faults", results.path) as failed:
-        faults = [row._replace(done=label_nodes(row.done, results.names)) for row in build_fault_table(case.history)]
+        faults = [row._replace(done=label_nodes(row.done, results.names)) for row in build_fault_table(case.timeline)]
     failures += failed
     costs = None
     with isolate_failure("the table of fault costs", results.path) as failed:
@@ -118,9 +118,7 @@ def render_page(case: Case, results: Results, check_options: Sequence[str] = (),
     failures += failed
     events = [label_nodes_in_data(event, results.names) for event in case.context.events]
     run = RunData(results, events, path if case.context.is_run else None)
-    layout = build_plots(
-        case.history, run, sorted(results.anomalies, key=lambda anomaly: anomaly is not lead), failures, case.context.events
-    )
+    layout = build_plots(case.timeline, run, sorted(results.anomalies, key=lambda anomaly: anomaly is not lead), failures)
     explain = escape_line(shlex.join(["splitbrain", "explain", str(path), *check_options]))
     commands = list(list_next_steps(path, results)) if case.context.is_run and not check_options else []
     if not commands and results.valid is False:
@@ -170,7 +168,7 @@ def _prepare_examples(group: Group, lead: Anomaly | None, case: Case, results: R
 
 def _prepare_finding(anomaly: Anomaly, case: Case, results: Results) -> dict[str, Any]:
     """Convert a finding for the template, using the user's node names and short keys everywhere except in quoted logs."""
-    finding = build_finding(anomaly, case.history, results, case.context.events)
+    finding = build_finding(anomaly, case.timeline, results)
     prefix = find_run_prefix(results)
     is_located = (anomaly.ops or finding.end) and not case.history.by_sessions
     positions = f"{min(anomaly.ops, default=0)} {max(anomaly.ops, default=0)}"

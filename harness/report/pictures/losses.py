@@ -13,7 +13,6 @@ from xml.etree.ElementTree import Element
 
 from splitbrain.harness.check.final_reads.final_state import ON_SOME_NODES
 from splitbrain.harness.check.timeline.intervals import format_fault_phrase
-from splitbrain.harness.check.timeline.primary_terms import find_primary_terms
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Loss
 from splitbrain.harness.report.chart import choose_ticks
@@ -192,7 +191,7 @@ def _describe_faults(axis: tuple[float, float], scene: Scene) -> list[Row]:
 def _describe_primaries(axis: tuple[float, float], scene: Scene) -> list[Row]:
     """Return a row for each node that reported itself as primary."""
     terms: dict[str, list[tuple[float, float]]] = {}
-    for term in find_primary_terms(scene.events, scene.faults):
+    for term in scene.timeline.terms:
         begin, end = term.start / 1e9, math.inf if term.end is None else term.end / 1e9
         if begin <= axis[1] and end >= axis[0]:
             terms.setdefault(term.node, []).append((begin, end))

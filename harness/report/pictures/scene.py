@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
 from functools import cached_property
-from typing import Any
 
-from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals
+from splitbrain.harness.check.timeline.intervals import FaultInterval
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdict import Anomaly
-from splitbrain.harness.history.history import History
 from splitbrain.harness.report.key_names import find_run_prefix, strip_prefix
 from splitbrain.harness.store.results import Results
 
@@ -21,16 +19,17 @@ MAX_FAULTS = 4  # only the likeliest causes are shown
 class Scene:
     """What pictures are drawn from. A history file has no events, and may have no times."""
 
-    def __init__(self, history: History, results: Results, events: Sequence[Mapping[str, Any]] = ()) -> None:
-        self.history = history
+    def __init__(self, timeline: Timeline, results: Results) -> None:
+        self.timeline = timeline
+        self.history = timeline.history
         self.results = results
-        self.events = events
+        self.events = timeline.events
         self.prefix = find_run_prefix(results)
 
-    @cached_property
+    @property
     def faults(self) -> list[FaultInterval]:
         """All injections, in order."""
-        return fault_intervals(self.history)
+        return self.timeline.faults
 
     @cached_property
     def timed(self) -> bool:

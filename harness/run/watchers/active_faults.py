@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from splitbrain.harness.check.timeline.intervals import SILENCING_KINDS, get_affected_nodes, get_struck_nodes
+from splitbrain.harness.check.timeline.impacts import read_impact
+from splitbrain.harness.check.timeline.intervals import get_affected_nodes, get_struck_nodes
 from splitbrain.harness.clusters.backends.client_names import involves_clients
 from splitbrain.harness.core.op import INVOKE, OK, Op
 
@@ -60,8 +61,8 @@ class ActiveFaults:
         index = self._invoked.pop(op.process)
         if op.type != OK:
             return []
-        silences = op.f in SILENCING_KINDS
-        fault = ActiveFault(index, _find_affected_servers(op), get_struck_nodes(op.value), silences, silences and op.f != "pause")
+        impact = read_impact(op.f, op.value)
+        fault = ActiveFault(index, _find_affected_servers(op), get_struck_nodes(op.value), impact.silences, impact.state == "down")
         self.faults[index] = fault
         if fault.silences:
             self.returning |= fault.affected

@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from splitbrain.harness.check.timeline.primary_terms import TERM_BEGAN, TERM_ENDED
+from splitbrain.harness.check.timeline.primary_polls import TERM_BEGAN, TERM_ENDED
 from splitbrain.harness.core.readiness import EventSink
 from splitbrain.harness.run.watchers.active_faults import ActiveFaults
 

@@ -7,7 +7,8 @@ import logging
 from collections.abc import Callable, Sequence
 
 from splitbrain.harness.check.safeguards.dead_answers import ROLE_ANSWER
-from splitbrain.harness.check.timeline.failovers import GROUP_FAILOVER_EVENT, GROUPS_EVENT
+from splitbrain.harness.check.timeline.failovers import GROUP_FAILOVER_EVENT
+from splitbrain.harness.check.timeline.primary_polls import FIRST_POLLS_NS, GROUPS_EVENT, PRIMARY_CHANGED
 from splitbrain.harness.core.errors import summarize_error
 from splitbrain.harness.core.leader_groups import LeaderGroups
 from splitbrain.harness.core.node_roles import make_target_site
@@ -45,6 +46,7 @@ class PrimaryWatcher:
         self._latest_asked = 0
         self._last_primaries: list[str] = []
         self._last_seen_ns = 0
+        self._first_seen_ns = 0
 
     async def watch(self, every_s: float) -> None:
         """Poll until cancelled."""
@@ -87,8 +89,9 @@ class PrimaryWatcher:
             self._record_groups(answer)
             answered = {node: time - self._events.origin_ns for node, time in details.answered.items()}
             claimed = {node: answered.get(node, self._events.now()) for node in claimants}
+            newcomers = claimed.keys() - self.claims.get_ranks()  # not those that have only missed a poll
             self.claims.update(Sighting(asked, claimed, frozenset(answered.keys() - claimants), frozenset(details.silent)))
-            self._record_change(sorted(claimants))
+            self._record_change(sorted(claimants), newcomers)
         return claimants
 
     def _record_groups(self, answer: Leaders) -> None:
@@ -135,14 +138,20 @@ class PrimaryWatcher:
         if bug and not any(event["event"] == "hook-failed" and event["says"] == bug for event in self._events.seen):
             self._events.emit("hook-failed", {"says": bug})
 
-    def _record_change(self, primaries: list[str]) -> None:
+    def _record_change(self, primaries: list[str], newcomers: set[str]) -> None:
         """Emit `primary-changed` for each new list of claimants, with the time for which none was seen: the observed failover time."""
         if not primaries:
             return
         now, before = self._events.now(), self._last_primaries
+        is_before_faults = self._active.last_injection_ns is None
+        if not before:
+            self._first_seen_ns = now
         if primaries != before:
             unseen_s = round((now - (self._last_seen_ns or now)) / SECOND, 2)
-            self._events.emit("primary-changed", {"primaries": primaries, "before": before, "unseen_s": unseen_s})
-        if before and set(primaries) - set(before):  # the first answer is not a change, nor is an old primary that steps down late
+            fields = {"primaries": primaries, "before": before, "unseen_s": unseen_s, "before_faults": is_before_faults}
+            self._events.emit(PRIMARY_CHANGED, fields)
+        is_late_shard = is_before_faults and now - self._first_seen_ns <= FIRST_POLLS_NS and set(before) <= set(primaries)
+        # The first answer is not a change, nor is an old primary that steps down late.
+        if before and newcomers.difference(before) and not is_late_shard:
             self.on_change()
         self._last_primaries, self._last_seen_ns = primaries, now

@@ -13,7 +13,7 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.check.timeline.primary_terms import TERM_ENDED
+from splitbrain.harness.check.timeline.primary_polls import TERM_ENDED
 from splitbrain.harness.core.followers import ask_ready
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.fault import Running

@@ -210,8 +210,8 @@ def test_each_explaining_step_gets_the_case_and_its_results(bench, consistency):
     steps.add_user_reports.assert_called_once_with(results, {"set": ANY})
     steps.annotate_failed_writes.assert_called_once_with(history, verdict.anomalies)
     steps.describe_guess.assert_called_once_with(case, request, results, make_checker)
-    steps.annotate_causes.assert_called_once_with(history, events, ["n1", "n2"], results, bench.folder / "logs")
-    steps.add_run_facts.assert_called_once_with(results, events, bench.folder)
+    steps.annotate_causes.assert_called_once_with(case.timeline, ["n1", "n2"], results, bench.folder / "logs")
+    steps.add_run_facts.assert_called_once_with(results, events, bench.folder, case.timeline.polls)
     steps.add_inside_gaps.assert_called_once_with(results)
     steps.add_fault_costs.assert_called_once_with(case, results)
     steps.select_fixes.assert_called_once_with(case, results)
@@ -280,7 +280,7 @@ def test_a_run_that_ended_over_a_second_early_is_given_with_its_real_length(benc
 )
 def test_an_unfinished_run_that_left_an_error_is_not_valid(bench, monkeypatch, verdict, unfinished, has_error, valid):
     monkeypatch.setattr(CheckContext, "unfinished", unfinished)
-    bench.steps.add_run_facts.side_effect = lambda results, events, folder: setattr(results, "cut_short", "the disk is full")
+    bench.steps.add_run_facts.side_effect = lambda results, events, folder, polls: setattr(results, "cut_short", "the disk is full")
     if has_error:
         (bench.folder / ERROR_FILE).touch()
     results = bench.check_run(verdict=verdict)

@@ -12,8 +12,8 @@ from splitbrain.checkers.set_full import SetFull
 from splitbrain.harness.check.final_reads.final_refusals import find_excused_followers
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import extract_phases
-from splitbrain.harness.check.timeline.failovers import find_all_failovers
 from splitbrain.harness.check.timeline.intervals import FaultInterval
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.clusters.replicas.differences import find_differences
 from splitbrain.harness.core import followers
 from splitbrain.harness.core.errors import Definite, NotLeader, SetupError, UsageError
@@ -61,14 +61,14 @@ async def test_a_run_follows_one_group_and_counts_the_failovers_of_all(tmp_path,
     await asyncio.wait_for(is_over.wait(), 10)
     watching.cancel()
     assert [event["primaries"] for event in events.seen if event["event"] == "primary-changed"] == followed
-    assert len(changes) == len(followed) - 1 and len(find_all_failovers(events.seen, [])) == 2
+    assert len(changes) == len(followed) - 1 and len(Timeline(History([]), events.seen).failover_times) == 2
 
 
 @pytest.mark.parametrize(("leaders", "is_denied"), [(["n1"], True), (NAMES, False)])
 def test_a_failover_that_cannot_be_seen_is_not_denied(leaders, is_denied):
     context = CheckContext(nodes=NAMES, events=[{"event": "primary-changed", "time": 0, "primaries": leaders}])
     kill = FaultInterval("kill", 0, 10, 20, 0, 3, True, True, False, {"nodes": ["n1"]}, "", (10, 20))
-    [gap] = find_fault_gaps(assume_declared(context), [kill], History([]), context)
+    [gap] = find_fault_gaps(assume_declared(History([]), context), [kill], History([]), context)
     assert ("no failover happened" in gap.reason.headline) == is_denied
 
 

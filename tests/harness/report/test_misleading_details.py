@@ -3,8 +3,9 @@
 import pytest
 
 import splitbrain as sb
-from splitbrain.harness.check.timeline.failovers import may_hide_failovers
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.verdict import Anomaly, AtEnd
+from splitbrain.harness.history.history import History
 from splitbrain.harness.report.brief_history import build_brief_parts
 from splitbrain.harness.report.summary import build_summary_parts
 from splitbrain.harness.store.results import Results
@@ -68,6 +69,6 @@ def test_the_likeliest_cause_of_a_missing_write_hit_the_node_that_lacks_it(tmp_p
 
 @pytest.mark.parametrize(("samples", "has_several"), [([["n1", "n2"], ["n1"]], False), ([["n1", "n2"]], True)])
 def test_a_system_has_several_leaders_only_if_it_still_has_them_when_the_faults_begin(samples, has_several):
-    events = [{"event": "primary-changed", "primaries": primaries} for primaries in samples]
-    events += [{"event": "phase", "phase": "fault"}, {"event": "primary-changed", "primaries": ["n3"]}]
-    assert may_hide_failovers(events) == has_several
+    events = [{"event": "primary-changed", "time": time, "primaries": primaries} for time, primaries in enumerate(samples)]
+    events += [{"event": "phase", "time": 5, "phase": "fault"}, {"event": "primary-changed", "time": 6, "primaries": ["n3"]}]
+    assert Timeline(History([]), events).may_hide_failovers == has_several

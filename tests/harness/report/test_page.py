@@ -7,6 +7,7 @@ import pytest
 from splitbrain.__main__ import guarded
 from splitbrain.harness.check.checking import check_case
 from splitbrain.harness.check.jobs.case import CheckRequest, read_case
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.cli.commands.open_command import ensure_report_page
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly, Verdict
@@ -132,11 +133,13 @@ def test_group_is_named_after_a_kind_only_if_all_its_anomalies_are_known_to_have
 
 
 def test_a_run_without_operations_has_a_page_too():
-    assert [plot.name for plot in build_plots(History([]), RunData(combine_verdicts("x", {}, "", [])), []).children] == ["operations"]
+    assert [plot.name for plot in build_plots(Timeline(History([])), RunData(combine_verdicts("x", {}, "", [])), []).children] == [
+        "operations"
+    ]
 
 
 def test_fault_table_shows_request_result_proof_and_effect(folder):
-    (cut,) = build_fault_table(read_case(folder, CheckRequest()).history)
+    (cut,) = build_fault_table(read_case(folder, CheckRequest()).timeline)
     assert cut == ("partition", "partition between n1 and {n2, n3} (5.0 to 21.0 s)", "verified", "nothing", True)
     done = {
         "nodes": ["n2"],
@@ -156,7 +159,7 @@ def test_fault_table_shows_request_result_proof_and_effect(folder):
     history = History(
         [Op(at, at * 10**9, "nemesis:0", type_, f, value, "no tc" if type_ == "fail" else None) for at, (f, type_, value) in enumerate(ops)]
     )
-    kill, refused, delay = build_fault_table(history)
+    kill, refused, delay = build_fault_table(Timeline(history))
     assert kill == (
         "kill one (signal 9)",
         "kill of n2 (0.0 to 3.0 s)",

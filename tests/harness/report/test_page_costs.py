@@ -31,6 +31,6 @@ def test_table_comes_before_the_finding_and_keeps_names_as_text(checked):
 @pytest.mark.parametrize(("plot", "left", "first_right"), [("outages", [12, 30], 23.5), ("primaries", [1, 23], 12.001)])
 def test_bars_of_the_timeline(checked, plot, left, first_right):
     case, results = checked
-    plots = build_plots(case.history, RunData(results, case.context.events, None), [])
+    plots = build_plots(case.timeline, RunData(results, case.context.events, None), [])
     bars = plots.select_one({"name": plot}).renderers[0].data_source.data
     assert (bars["left"], bars["right"][0]) == (left, first_right)

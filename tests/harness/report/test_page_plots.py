@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 from bokeh.models import ColumnDataSource, CustomJSHover
 
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import History
@@ -24,7 +25,7 @@ def build_history(calls, step=S, start=20 * S):
 
 
 def draw(history, anomalies=()):
-    return plots.build_plots(history, RunData(combine_verdicts("20260101T000000-x-abcdef", {}, "", [])), anomalies)
+    return plots.build_plots(Timeline(history), RunData(combine_verdicts("20260101T000000-x-abcdef", {}, "", [])), anomalies)
 
 
 def read_tooltips(layout):
@@ -131,5 +132,5 @@ def test_fault_bar_says_whom_the_fault_hit(kind, outcome, value, labels):
     history = History([Op(i, i * S, process, type_, f, given) for i, (process, type_, f, given) in enumerate(lines)])
     results = combine_verdicts("run", {}, "", [])
     results.tested = {"nodes": 3}
-    layout = plots.build_plots(history, RunData(results), ())
+    layout = plots.build_plots(Timeline(history), RunData(results), ())
     assert layout.select_one({"name": "fault-labels"}).data["labels"] == ["\n".join(labels)]

@@ -222,7 +222,7 @@ def test_no_order_is_claimed_if_the_search_runs_out_of_budget(monkeypatch):
 def test_run_shows_its_fault_under_the_operations(tmp_path):
     case = read_case(write_stored_run(tmp_path / "20260101T000000-x-abcdef", 400), CheckRequest())
     results = check_case(case, CheckRequest())
-    finding = build_finding(results.anomalies[0], case.history, results, case.context.events)
+    finding = build_finding(results.anomalies[0], case.timeline, results)
     assert finding.begin < finding.end and finding.kind == "stale-read"
     (fault,) = select(draw(results.anomalies[0], case.history, results), "sb-fault")
     assert fault.find("text").text.startswith("partition between n1 and {n2, n3}")

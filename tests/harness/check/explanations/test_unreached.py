@@ -4,8 +4,10 @@ import msgspec
 import pytest
 
 from splitbrain.harness.check.explanations.unreached import list_unreached
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.history.history import History
 from splitbrain.harness.report.brief_history import build_brief_parts
 from splitbrain.harness.report.summary import build_summary_parts
 from splitbrain.harness.run.planning.reach import describe_reach
@@ -43,7 +45,7 @@ def check(folder, faults, log="", target=Store, removes=0, **planned):
     ]
     facts = {kind: {"exercised": count, "possible": True, "why": "no time"} for kind, count in faults.items()}
     results = Results(1, "run", True, coverage={"faults": facts}, checkers={"stats": {"facts": {"by_f": {"remove": {"ok": removes}}}}})
-    results.unreached = list_unreached(results, events, folder)
+    results.unreached = list_unreached(results, Timeline(History([]), events), folder)
     return results
 
 

@@ -4,6 +4,7 @@ import pytest
 
 import splitbrain as sb
 from splitbrain.harness.check.losses.write_fates import find_fates
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT
 from splitbrain.harness.report.kinds import make_report
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun, isolate, to_ns
@@ -98,7 +99,7 @@ def test_a_sample_that_shows_the_first_lost_write_after_the_rejoin_clears_the_fi
     assert [(bool(row.lost), row.maybe_lost) for row in results.availability] == [(False, 0), (True, 0)]
     assert dict(make_report(results).list_brief_parts())["timeline"].endswith("; found missing at 26.1 s")
     history, context = run.finish()
-    assert {round(write.missed_at / 1e9) for write in find_fates(history, context.events, results.at_end).lost} == {26}
+    assert {round(write.missed_at / 1e9) for write in find_fates(Timeline(history, context.events), results.at_end).lost} == {26}
 
 
 @pytest.mark.parametrize("missed_at", [None, 10])

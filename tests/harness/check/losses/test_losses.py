@@ -11,6 +11,7 @@ from splitbrain.harness.check.explanations import circumstances
 from splitbrain.harness.check.explanations.circumstances import annotate_causes
 from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.check.losses.moments import Gap, ReadResult, find_gaps, group_into_losses
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Example, Happened, Verdict, Wrote
 from splitbrain.harness.history.history import History
@@ -97,7 +98,7 @@ def test_faults_are_called_unnecessary_only_for_violations_before_first_fault(wr
     results = check_lossy_history(history)
     at = [next(op.index for op in history.ops if op.type == "ok" and op.time >= second * S) for second in wrong_at_s]
     results.anomalies, results.at_end, results.broken = [Anomaly("lost-write", "it is lost", [index]) for index in at], [], []
-    annotate_causes(history, [{"time": 0, "event": "nodes", "nodes": NODES}], NODES, results)
+    annotate_causes(Timeline(history, [{"time": 0, "event": "nodes", "nodes": NODES}], NODES), NODES, results)
     results.counts, results.broken = {"lost-write": len(at)}, ["lost-write"]
     assert _describe_other_cases(results.example, results) == told
 
@@ -174,14 +175,14 @@ def test_entry_counts_locate_loss_if_no_read_does():
     context = CheckContext("linearizable", nodes=NODES, phases=[Phase("final", 39 * S, 50 * S)], is_run=True)
     results = combine_verdicts("store/x", {"set-full": SetFull().check(history, context)}, "linearizable", [])
     results.coverage, events = {"faults": {}}, [{"event": "nodes", "time": 0, "nodes": NODES}]
-    annotate_causes(history, events, NODES, results)
+    annotate_causes(Timeline(history, events, NODES), NODES, results)
     loss, later_loss = results.at_end[0].lost
     restarts = ["restart of n1, n2, n3 (8.0 to 8.5 s)", "restart of n1, n2, n3 (16.0 to 16.5 s)"]
     assert not loss.seen and (loss.happened.faults, later_loss.happened.faults) == (restarts, restarts[::-1])
     shrank = [("n1", (15.8, 16.9), 79, 0), ("n2", (16.7, 17.0), 79, 2), ("n1", (7.9, 8.4), 20, 0), ("n3", (41.0, 42.0), 99, 0)]
     names = ("node", "between_s", "before", "after")
     results.convergence = {"shrank": [dict(zip(names, one)) for one in shrank]}
-    annotate_causes(history, events, NODES, results)
+    annotate_causes(Timeline(history, events, NODES), NODES, results)
     assert loss.happened.faults == restarts
     assert dict(build_summary_parts(results))["timeline"].splitlines()[1] == (
         "n1 dropped from 20 to 0 entries between 7.9 s and 8.4 s; n1 dropped from 79 to 0 entries between 15.8 s and 17.0 s, "
@@ -196,7 +197,7 @@ def test_a_fault_on_the_losing_node_just_before_the_lost_writes_is_named(node, p
     monkeypatch.setattr(circumstances, "ServiceLines", lambda *_: logs)
     history = make_lossy_history(("pause", {"nodes": [node]}, *pause_s), ("kill", {"nodes": ["n1"]}, 22, 23))
     results = check_lossy_history(history)
-    annotate_causes(history, [{"time": 0, "event": "nodes", "nodes": NODES}], NODES, results, tmp_path)
+    annotate_causes(Timeline(history, [{"time": 0, "event": "nodes", "nodes": NODES}], NODES), NODES, results, tmp_path)
     parts = dict(describe_cause(results))
     assert "kill of n1" in parts["likely cause"][0]
     assert ("pause of n1 (3.0 to 4.5 s)" in parts["timeline"][-1]) is is_named

@@ -11,6 +11,7 @@ from splitbrain.checkers.log import Log
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.checkers.total_queue import TotalQueue
 from splitbrain.harness.check.losses.write_fates import find_fates
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.report.summary import describe_headline
@@ -85,7 +86,7 @@ def test_headline_table_and_fixes_have_one_exact_count(tmp_path, name):
     results, lost = check(run, tmp_path), run.count_truth()[0]
     assert f"{lost} of {len(run.writes)} " in describe_headline(results)[1]
     assert [(row.lost, row.lost_in_doubt, row.maybe_lost) for row in results.availability] == [(lost, 0, 0)]
-    assert len(find_fates(run.finish()[0], run.events, results.at_end).lost) == lost
+    assert len(find_fates(Timeline(run.finish()[0], run.events), results.at_end).lost) == lost
 
 
 @pytest.mark.parametrize(("limit_s", "valid"), [(4, True), (0.1, False)])
@@ -193,7 +194,7 @@ def test_an_outage_that_began_with_a_crash_is_not_put_down_to_an_earlier_fault_a
 def test_a_lost_record_is_outlived_by_the_next_one_of_its_topic_that_was_kept(seed):
     run = RUNS["log"](seed, (LOST, SEEN_THEN_LOST))
     history = run.finish()[0]
-    fates = find_fates(history, run.events, judge(run).at_end)
+    fates = find_fates(Timeline(history, run.events), judge(run).at_end)
     lost = {write.ack.index for write in fates.lost}
     kept = [(call, done) for call, done in history.calls() if (done.f, done.type) == ("send", "ok") and done.index not in lost]
     assert lost
@@ -207,7 +208,7 @@ def test_an_undecided_record_outlives_no_lost_one():
     history, (at_end,) = run.finish()[0], judge(run).at_end
     for loss in at_end.by_topic.values():
         loss.undecided = sorted(set(range(len(history))).difference(loss.lost))
-    fates = find_fates(history, run.events, [at_end])
+    fates = find_fates(Timeline(history, run.events), [at_end])
     assert len(fates.lost) == at_end.on_no_node > 0
     assert not any(fates.is_outlived(write, history.ops[-1].time) for write in fates.lost)
 

@@ -7,6 +7,7 @@ from splitbrain.checkers.set_full import SetFull
 from splitbrain.harness.check.explanations.circumstances import annotate_causes
 from splitbrain.harness.check.known.known_findings import _coincides_with_faults, match_known_finding
 from splitbrain.harness.check.losses.write_fates import find_fates
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED
 from splitbrain.harness.core.verdict import Anomaly, Example
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT
@@ -156,7 +157,7 @@ def test_the_end_of_an_outage_does_not_precede_an_earlier_failed_assertion():
     outage = Anomaly("outage-too-long", "", [next(op.index for op in history.ops if op.time >= to_ns(13.4))])
     assertion = Anomaly("failed-assertion", "", witness={"since": to_ns(9.5), "time": to_ns(9.7)})
     results = Results(1, "", False, anomalies=[outage, assertion])
-    annotate_causes(history, context.events, NODES, results)
+    annotate_causes(Timeline(history, context.events, NODES), NODES, results)
     assert results.example.type == "failed-assertion"
 
 
@@ -354,7 +355,7 @@ def test_writes_are_not_said_to_be_missing_before_they_were_acknowledged(tmp_pat
     results, parts = check(run.store(tmp_path / "run"))
     assert parts["timeline"].endswith("; some were found missing at 14.1 s")
     history, context = run.finish()
-    lost = find_fates(history, context.events, results.at_end).lost
+    lost = find_fates(Timeline(history, context.events), results.at_end).lost
     assert len(lost) == results.at_end[0].on_no_node and all(write.ack.time <= write.missed_at for write in lost)
     text = read_text(draw(results.anomalies[0], history, results))
     assert "Some of them vanished between" in text and "at once" not in text

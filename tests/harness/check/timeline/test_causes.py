@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.check.timeline.causes import RunFaults, find_downtimes
+from splitbrain.harness.check.timeline.causes import RunFaults
+from splitbrain.harness.check.timeline.downtimes import find_downtimes
 from splitbrain.harness.check.timeline.intervals import fault_intervals
 from splitbrain.harness.core.verdict import Anomaly, Downtime
 from splitbrain.harness.report.text import format_verdict

@@ -3,6 +3,7 @@
 from splitbrain.harness.check.explanations.circumstances import annotate_causes
 from splitbrain.harness.check.timeline.episodes import list_plays
 from splitbrain.harness.check.timeline.intervals import fault_intervals
+from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly, Episode, Example, Happened
 from splitbrain.harness.history.history import History
@@ -83,7 +84,7 @@ def list_blamed_episodes(outcome, *reads):
     if outcome == "fail":
         anomaly.failed, anomaly.ops = ops[:2], ops[2:]
     results = Results(1, "", False, anomalies=[anomaly])
-    annotate_causes(history, [], NODES, results)
+    annotate_causes(Timeline(history, [], NODES), NODES, results)
     return [episode.name for episode in results.example.happened.episodes]
 
 

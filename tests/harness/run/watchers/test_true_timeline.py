@@ -6,7 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.harness.check.timeline.impacts import read_impact
 from splitbrain.harness.check.timeline.intervals import FaultInterval, describe_fault_clause, fault_intervals, name_fault
+from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.check.timeline.primary_terms import find_primary_terms
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import Running, View
@@ -24,7 +26,9 @@ S = 1_000_000_000
 
 
 def make_fault(kind, value, start=10, end=20):
-    return FaultInterval(kind, 0, start * S, end * S, 0, 3, True, True, False, value, "", (start * S, end * S))
+    return FaultInterval(
+        kind, 0, start * S, end * S, 0, 3, True, True, False, value, "", (start * S, end * S), impact=read_impact(kind, value)
+    )
 
 
 def cut(side, others, shape="split"):
@@ -71,7 +75,7 @@ def test_stored_final_heal_ends_when_the_fault_was_lifted():
 
 
 def list_terms(events, faults=()):
-    return [(term.node, term.start / S, term.end and term.end / S) for term in find_primary_terms(events, faults)]
+    return [(term.node, term.start / S, term.end and term.end / S) for term in find_primary_terms(Polls(events), faults)]
 
 
 def test_stored_runs_have_gaps_and_no_dead_primary():
