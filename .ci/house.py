@@ -1,6 +1,6 @@
-"""The project's own lint rules: no import cycles, no probing for members, and module docstrings. It also points out long code.
+"""The project's own lint rules: no import cycles, no probing for members, no edits of a given plan, and module docstrings.
 
-`./dev lint` calls this. The layers of packages are checked by import-linter, from pyproject.toml.
+`./dev lint` calls this. It also points out long code. The layers of packages are checked by import-linter, from pyproject.toml.
 """
 
 from __future__ import annotations
@@ -29,6 +29,29 @@ PROBE = re.compile(
     r'\b(?:getattr|hasattr)\(\s*[\w.]*(?:cluster|host|links|plane|backend|site|node|target|(?<!de)fault)(?:_class|s\[.*?\])?,\s*"(\w+)"'
 )
 ALLOWED_PROBES = {("harness/store/runs.py", "name")}  # a target's name has no default
+# These make a plan of the user's options and files, step by step, before `decide` sees it. All other code returns new plans.
+PLAN_DRAFTERS = (
+    "harness/cli/commands/diff_command.py",
+    "harness/cli/commands/fault_command.py:_choose_cluster",
+    "harness/cli/commands/look_command.py:look_command",
+    "harness/cli/commands/scenario_command.py:build_scenario_run",
+    "harness/cli/commands/search_command.py:_build_plan",
+    "harness/cli/commands/shrink_command.py:_read_test_case",
+    "harness/cli/commands/url_commands.py",
+    "harness/cli/default_faults.py",
+    "harness/cli/plan_fields.py",
+    "harness/cli/plan_options.py",
+    "harness/cli/replay.py",
+    "harness/cli/system_files.py",
+    "harness/store/plan.py",
+    "harness/store/resolve.py:request_database",
+    "harness/run/preparation/project_files.py",
+)
+PLAN_EDITORS = {"locate_files", "locate_compose_files", "map_file_names", "map_copy_paths", "settle_project_files", "request_database"}
+PLAN_EDITORS |= {"apply_options", "setattr", "force_setattr"}
+DEEP_PLAN_MAKERS = {"Plan", "read_plan", "deepcopy", "make_plan"}  # `replace` makes a plan that shares its lists and dicts
+IN_PLACE_METHODS = {"append", "clear", "extend", "insert", "pop", "popitem", "remove", "reverse", "setdefault", "sort", "update"}
+PLAN_NAME = re.compile(r"(^|[._])(plan|located)$")
 
 
 def find_problems(path: Path) -> list[str]:
@@ -51,11 +74,80 @@ def find_problems(path: Path) -> list[str]:
         if (str(where), probe[1]) not in ALLOWED_PROBES:
             number = text.count("\n", 0, probe.start()) + 1
             found.append(f"{where}:{number}: declare {probe[1]} in its protocol, with a default (harness/core/protocols/optional.py)")
+    if where.parts[0] in PACKAGES and "plan" in text.lower():
+        found += find_plan_edits(where, nodes)
     if where.parts[0] == "nemeses" and re.search(LABELS["fault"][0], text):
         missing = [label for label in LABELS["fault"][1] if f"\n{label} " not in opening]
         if missing:
             found.append(f"{where}: its opening lacks {', '.join(missing)}")
     return found
+
+
+def find_plan_edits(where: Path, nodes: list[ast.stmt]) -> list[str]:
+    """Return each place at which a function changes a plan that it has not made itself."""
+    lines = set()
+    for function in nodes:
+        if not isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):
+            continue
+        if str(where) not in PLAN_DRAFTERS and f"{where}:{function.name}" not in PLAN_DRAFTERS:
+            lines |= _find_edited_lines(function)
+    return [f"{where}:{line}: do not edit a plan that was given; return a new one (msgspec.structs.replace)" for line in sorted(lines)]
+
+
+def _find_edited_lines(function: ast.FunctionDef | ast.AsyncFunctionDef) -> set[int]:
+    """A plan is recognized by its name, by its annotation, or by being assigned from such a one."""
+    arguments = (*function.args.posonlyargs, *function.args.args, *function.args.kwonlyargs)
+    names = {each.arg for each in arguments if each.annotation and re.match(r"Plan\b", ast.unparse(each.annotation))}
+    makers: dict[str, str] = {}  # variable -> the function that made its present value
+    lines = set()
+    for node in sorted((each for each in ast.walk(function) if isinstance(each, ast.stmt | ast.expr)), key=lambda each: each.lineno):
+        edited, is_in_place = _find_edited(node)
+        if edited in names or PLAN_NAME.search(edited):
+            is_own = makers.get(edited) in DEEP_PLAN_MAKERS or (makers.get(edited) == "replace" and not is_in_place)
+            if not is_own:
+                lines.add(node.lineno)
+        for name, value in _list_bindings(node):
+            maker = _name_function(value)
+            if maker != "replace" or makers.get(name) not in DEEP_PLAN_MAKERS:
+                makers[name] = maker
+            source = value.args[0] if isinstance(value, ast.Call) and maker == "replace" and value.args else value
+            if isinstance(source, ast.Name | ast.Attribute) and (ast.unparse(source) in names or PLAN_NAME.search(ast.unparse(source))):
+                names.add(name)
+    return lines
+
+
+def _find_edited(node: ast.AST) -> tuple[str, bool]:
+    """Return the expression whose field a node changes, or ""; and whether it changes the field's list or dict in place."""
+    field: ast.AST | None = None
+    if isinstance(node, ast.Attribute) and not isinstance(node.ctx, ast.Load):
+        return ast.unparse(node.value), False
+    if isinstance(node, ast.Call) and _name_function(node) in PLAN_EDITORS and node.args:
+        return ast.unparse(node.args[0]), False
+    if isinstance(node, ast.Subscript) and not isinstance(node.ctx, ast.Load):
+        field = node.value
+    elif isinstance(node, ast.AugAssign):
+        field = node.target
+    elif isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr in IN_PLACE_METHODS:
+        field = node.func.value
+    while isinstance(field, ast.Subscript):
+        field = field.value
+    return (ast.unparse(field.value), True) if isinstance(field, ast.Attribute) else ("", False)
+
+
+def _list_bindings(node: ast.AST) -> list[tuple[str, ast.expr]]:
+    """Return the variables that an assignment binds, each with its value."""
+    if not isinstance(node, ast.Assign):
+        return []
+    target, value = node.targets[0], node.value
+    pairs = (
+        zip(target.elts, value.elts, strict=False) if isinstance(target, ast.Tuple) and isinstance(value, ast.Tuple) else [(target, value)]
+    )
+    return [(name.id, each) for name, each in pairs if isinstance(name, ast.Name)]
+
+
+def _name_function(node: ast.expr) -> str:
+    """Return the last name of the function that an expression calls, or ""."""
+    return ast.unparse(node.func).rpartition(".")[2] if isinstance(node, ast.Call) else ""
 
 
 def list_advice(path: Path) -> list[str]:

@@ -102,7 +102,7 @@ async def _run_all(cluster: Cluster, plans: Sequence[Plan]) -> list[Path]:
             setup = set_up(plan)
             setup.target.settle_s = 0.0  # no fault to recover from; the final reads still wait for the replicas
             await room.acquire()
-            folders.append(create_run_folder(Path(plan.store), plan, secrets.token_hex(3)))
+            folders.append(create_run_folder(Path(plan.store), setup.plan, secrets.token_hex(3)))
             runs.create_task(_run(cluster, setup, folders[-1])).add_done_callback(lambda _: room.release())
             await asyncio.sleep(APART_S)
     return folders

@@ -13,6 +13,8 @@ import platform
 from pathlib import Path
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.clusters.docker.copies.networks import has_fixed_subnet
 from splitbrain.harness.clusters.docker.engine import Engine
@@ -52,9 +54,8 @@ def open_copy_series(request: Request, jobs: int | None, scheduler: str) -> Copy
         jobs = _limit_to_one_job(jobs)
     decision = decide(request, facts)
     obtain_consent(decision)
-    plan, confirmed = decision.make_plan(), request.confirmed or bool(decision.risk)
-    plan.copy = None  # each run starts its own
-    plan.reuse_images = True
+    plan = replace(decision.make_plan(), copy=None, reuse_images=True)  # each run starts its own copy
+    confirmed = request.confirmed or bool(decision.risk)
     if jobs is None:
         jobs = _choose_unmeasured_jobs()
     if jobs is not None:

@@ -68,9 +68,10 @@ class SweepRun(HistoryRun):
         self._tried: list[Finding] = []  # those that had their confirming runs
         self._repeats: list[Undecided | None] = []  # one for each confirming run; None if it had a verdict
         self._stored = b""
-        super().__init__(set_up(plan, settings), quiet)
-        started, label = time.strftime("%Y%m%dT%H%M%S", time.gmtime()), name or choose_run_label(plan, self.setup.target)
-        plan.store = str(Path(plan.store) / f"{SWEEP_PREFIX}{started}-{label}-{os.urandom(2).hex()}")
+        setup = set_up(plan, settings)
+        started, label = time.strftime("%Y%m%dT%H%M%S", time.gmtime()), name or choose_run_label(setup.plan, setup.target)
+        folder = Path(plan.store) / f"{SWEEP_PREFIX}{started}-{label}-{os.urandom(2).hex()}"
+        super().__init__(setup.revise(store=str(folder)), quiet)
 
     def prepare(self, run_id: str) -> Path:
         run = super().prepare(run_id)

@@ -13,6 +13,8 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import Any, NoReturn
 
+from msgspec.structs import replace
+
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.compose_option import split_compose_files
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
@@ -66,11 +68,18 @@ class Parcel:
     def _add_plan(self, plan: Plan) -> str:
         if plan.compose_files or split_compose_files(plan.compose):
             refuse_remote_copy()
-        self.store, plan.store, plan.target = Path(plan.store), defaults.STORE, self._add_target(plan)
-        plan.workload, plan.schedule = self._add_code(plan.workload), self._add_code(plan.schedule)
-        plan.nemesis, plan.own_faults = list(map(self._add_code, plan.nemesis)), list(map(self._add_code, plan.own_faults))
-        plan.target_options = {name: self._add_option(value) for name, value in plan.target_options.items()}
-        self.files["plan.toml"] = format_plan(plan).encode()
+        self.store = Path(plan.store)
+        remote = replace(
+            plan,
+            store=defaults.STORE,
+            target=self._add_target(plan),  # first, since it finds the recipe's files, which an option may name
+            workload=self._add_code(plan.workload),
+            schedule=self._add_code(plan.schedule),
+            nemesis=list(map(self._add_code, plan.nemesis)),
+            own_faults=list(map(self._add_code, plan.own_faults)),
+            target_options={name: self._add_option(value) for name, value in plan.target_options.items()},
+        )
+        self.files["plan.toml"] = format_plan(remote).encode()
         return "plan.toml"
 
     def _add_target(self, plan: Plan) -> str:

@@ -348,8 +348,9 @@ class RunShrinker:
         with scratch as folder:
             schedule = Path(folder) / "schedule.toml"
             write_case_schedule(case, schedule, self.attached)
-            base_plan = msgspec.structs.replace(case.plan, schedule=str(schedule), nemesis=[], store=folder)
-            base_plan.stop_on_anomaly = self.stops_early
+            base_plan = msgspec.structs.replace(
+                case.plan, schedule=str(schedule), nemesis=[], store=folder, stop_on_anomaly=self.stops_early
+            )
             plans = [msgspec.structs.replace(base_plan, seed=derive_seed(base_plan.seed, seed_offset + number)) for number in range(count)]
             results = self._run_plans(plans)
             attempts = [

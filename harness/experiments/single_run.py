@@ -145,10 +145,10 @@ class HistoryRun:
         if plan.urls:
             from splitbrain.harness.run.preflight.url_runs import admit_run
 
-            admit_run(setup, run_id, self.confirmed)
+            self.setup = admit_run(setup, run_id, self.confirmed)
         if self._create_folder is not None:
             return self._create_folder(run_id)
-        folder = create_run_folder(Path(plan.store), plan, run_id, setup.target)
+        folder = create_run_folder(Path(plan.store), self.setup.plan, run_id, setup.target)
         if not self.quiet:
             _say(f"run {folder.name}, seed {plan.seed}")
         return folder
@@ -219,17 +219,16 @@ def run_plan(
     """
     setup = set_up(plan)
     announce_commands(setup, allow_commands)
-    confirm_named_faults(setup, confirmed)
+    setup = confirm_named_faults(setup, confirmed)
     end = complete_run(HistoryRun(setup, quiet, confirmed, decision))
     untraced = give_up_tracing(end)
     if not untraced:
         return end
     discard_copy()
-    first_copy, admission = plan.copy, msgspec.structs.replace(plan.admission, untraced=untraced)
-    plan = msgspec.structs.replace(plan, admission=admission, copy=None, reuse_images=True)
-    with provide_copy(plan):
+    first_copy, admission = plan.copy, msgspec.structs.replace(setup.plan.admission, untraced=untraced)
+    with provide_copy(msgspec.structs.replace(setup.plan, admission=admission, copy=None, reuse_images=True)) as plan:
         if plan.copy is not None and first_copy is not None:  # the survey has added to its notes
-            plan.copy = msgspec.structs.replace(plan.copy, notes=first_copy.notes)
+            plan = msgspec.structs.replace(plan, copy=msgspec.structs.replace(plan.copy, notes=first_copy.notes))
         return complete_run(HistoryRun(set_up(plan), quiet, confirmed, decision))
 
 

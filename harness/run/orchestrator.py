@@ -53,6 +53,7 @@ from splitbrain.harness.run.watchers.node_follower import describe_nodes
 from splitbrain.harness.run.watchers.status_sampler import sample_statuses
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.harness_log import start_log
+from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import check_fit
 from splitbrain.harness.store.runs import choose_run_label
 
@@ -76,6 +77,7 @@ class _TracedStartFailed(Exception):
 class _Orchestrator:
     """The state of one run, from the start of its cluster to its removal.
 
+    setup        is replaced whenever the running system corrects the plan
     stop         set by a signal; ends the load or the step in progress
     interrupted  a signal has arrived, so the next one exits at once
     holding      the run is over, and the cluster is only kept up for --keep
@@ -85,7 +87,7 @@ class _Orchestrator:
 
     def __init__(self, setup: Setup, folder: Path, run_id: str, quiet: bool, decision: Decision | None = None) -> None:
         self.setup, self.folder, self.run_id = setup, folder, run_id
-        plan = self.plan = setup.plan
+        plan = setup.plan
         self.target, self.decision = setup.target, decision
         self.events = EventLog(folder / "events.jsonl")
         expected = plan.expected or setup.workload.model
@@ -119,6 +121,11 @@ class _Orchestrator:
         self.tries_tracing = OPTIONAL_POINT_EFFECT in spec.needs
         self.cluster = setup.cluster(spec)
         self.running = Running(self.target, self.cluster, self.access)
+
+    @property
+    def plan(self) -> Plan:
+        """The plan as it stands now."""
+        return self.setup.plan
 
     async def run(self) -> int:
         """Run all phases and return the exit code. The cluster is healed and taken down whatever happens."""
@@ -208,7 +215,6 @@ class _Orchestrator:
     async def _run_phases(self) -> None:
         from splitbrain.harness.run.load_driver import LoadDriver
 
-        plan = self.plan
         names, roles = self.running.names, self.running.roles
         serving = serving_nodes(self.target, self.cluster)
         if not serving:
@@ -225,7 +231,7 @@ class _Orchestrator:
         application = Application(self.setup, self.running, self.events) if self.setup.application else None
         if application is not None:
             application.record()
-        elif not plan.via:  # otherwise it is not known yet which proxies the load passes
+        elif not self.plan.via:  # otherwise it is not known yet which proxies the load passes
             self._announce_unused_nodes()
         self.events.emit("cluster", self.cluster.describe())
         # Start the services, and wait until every node is ready. An attached system is already running.
@@ -240,14 +246,13 @@ class _Orchestrator:
             await self._run_with_deadline(limit_s, application.bring_up(self.folder), f"{application.name} was not set up")
         # Versions and settings can only be read from running nodes. The settings may change which model the target promises.
         await self._record_versions(serving)
-        await self._run_with_deadline(
-            UP_LIMIT_S, update_promise(self.setup, loaded.access(load_nodes[0]), self.events.emit), "the settings were not read"
-        )
+        updating = update_promise(self.setup, loaded.access(load_nodes[0]), self.events.emit)
+        self.setup = await self._run_with_deadline(UP_LIMIT_S, updating, "the settings were not read")
         routes = None
-        if plan.via:
+        if self.plan.via:
             opening = open_entry_routes(self.setup, self.running, serving, self.events.emit, self.view.say)
             limit_s = UP_LIMIT_S + float(self.target.opt["ready_timeout"])
-            routes = await self._run_with_deadline(limit_s, opening, f"--via {plan.via} did not answer")
+            routes, self.setup = await self._run_with_deadline(limit_s, opening, f"--via {self.plan.via} did not answer")
             self._announce_unused_nodes(routes.entry.proxies)
         reading = record_risks(self.setup, self.access(serving[0]), self.events.emit)
         await self._run_with_deadline(UP_LIMIT_S, reading, "the settings were not read")
@@ -255,7 +260,7 @@ class _Orchestrator:
             check_traced_start(self.folder / "logs", self.events.seen)
             self.events.emit(TRACED, {})
             self.tries_tracing = False
-        workload = self.setup.make_workload(load_nodes, self.run_id)
+        plan, workload = self.plan, self.setup.make_workload(load_nodes, self.run_id)
         self.events.emit("clients", {"threads": workload.context.concurrency, "rate": plan.rate, "op_timeout_s": plan.op_timeout})
         # Either execute the plan's script of steps, or drive load and faults.
         if plan.steps:
@@ -318,7 +323,8 @@ class _Orchestrator:
         if self.plan.attach:
             if not self.plan.admission.inspected:
                 surveying = decide_again(self.decision, self.setup, cluster, folder)
-                self.decision = await self._run_with_deadline(UP_LIMIT_S, surveying, "the system did not answer")
+                self.decision, self.setup = await self._run_with_deadline(UP_LIMIT_S, surveying, "the system did not answer")
+                self.view.plan = self.plan  # its progress bar shows the time limit
             # The survey may have shown that the system lacks a capability.
             check_fit(self.setup.load_target, self.setup.workload, self.setup.options)
             cluster.needs_tidying = not self.plan.keep_data

@@ -3,6 +3,8 @@
 A run is stored with its plan, and can be replayed and checked again from it. All random choices derive from its seed. The keys are the
 option names: `--time-limit 30` is `time_limit = 30`. Secrets stay `env:NAME` and are resolved when used.
 
+A command drafts its plan in place. From `decide` on, a plan is a value: code that needs another makes a new one (`./dev lint` checks it).
+
 A run's plan may come from anybody, so `read_plan` marks the code that it names as `Untrusted`, unless it is the user's own. A plan is the
 user's own if it is in the trust record, a per-user list of the plans that the user ran (trust.py); any other is called foreign.
 """

@@ -10,6 +10,8 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
+from msgspec.structs import replace
+
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
 from splitbrain.harness.core.util.hangup import interrupt_on_hangup
@@ -73,24 +75,23 @@ def run_scenarios(
     settle_project_files(plan)
     plan.cluster = plan.attached_cluster
     check_attach(plan)
-    with interrupt_on_hangup(), _provide_copy(plan):
-        end = _complete_run(ScenarioRun(suite, plan, settings, quiet=quiet), settings)
+    with interrupt_on_hangup(), _provide_copy(plan) as attached:
+        end = _complete_run(ScenarioRun(suite, attached, settings, quiet=quiet), settings)
     if end.exit_code == EXIT_INTERRUPTED or end.results is None:
         raise KeyboardInterrupt
     return Judged(end.results, allow_unknown)
 
 
 @contextlib.contextmanager
-def _provide_copy(plan: Plan) -> Iterator[None]:
+def _provide_copy(plan: Plan) -> Iterator[Plan]:
     if not plan.compose_files:
-        yield
+        yield plan
         return
     from splitbrain.harness.clusters.docker.copies.lifecycle import open_copy
     from splitbrain.harness.clusters.docker.copies.user_commands import export_variables
 
     with open_copy(plan.copy_source, print_message) as copy, export_variables(copy.environment):
-        plan.copy = copy
-        yield
+        yield replace(plan, copy=copy)
 
 
 def _complete_run(run: ScenarioRun, settings: Settings) -> RunEnd:

@@ -49,3 +49,37 @@ def test_an_import_may_not_be_hidden(lint):
 
 def test_long_code_is_no_problem(lint):
     assert lint({"a/checker.py": "def check():\n" + "    pass\n" * 600}) == []
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "plan.nodes = 1",
+        "setup.plan.nodes, other = 1, 2",
+        "given.rate += 1",
+        "plan.target_options['T'] = 1",
+        "del setup.plan.target_options['T']",
+        "plan.nemesis.append('kill')",
+        "setattr(plan, 'nodes', 1)",
+        "locate_files(plan)",
+        "same = setup.plan; same.nodes = 1",
+        "shallow = replace(plan); shallow.target_options |= {'T': 1}",
+        "plan = Plan('etcd'); plan = set_up(plan).plan; plan.nodes = 1",
+    ],
+)
+def test_a_plan_that_was_given_may_not_be_edited(lint, body):
+    (problem,) = lint({"a/low.py": f"def f(plan, setup, given: Plan):\n    {body}"})
+    assert problem.startswith("checkers/a/low.py:3: do not edit a plan")
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "return replace(plan, nodes=1)",
+        "plan = replace(plan); plan.nodes = 1",
+        "plan = read_plan(path); plan.nemesis.append('kill'); locate_files(plan)",
+        "self.plan = plan; results.nodes = plan.nodes",
+    ],
+)
+def test_a_function_may_edit_a_plan_that_it_has_made(lint, body):
+    assert lint({"a/low.py": f"def f(plan):\n    {body}"}) == []

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+from copy import deepcopy
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
@@ -85,20 +86,25 @@ class Project:
         given = {"target": target, "compose": "shop", "time_limit": 10.0, "seed": 1, "allow_commands": True, "allow_code": True, **options}
         with contextlib.ExitStack() as resources:
             decision, _ = prepare_run(given, set(given), resources)
-            self.plan = decision.make_plan()
-            single_run.run_plan(self.plan, confirmed=yes, decision=decision)
+            plan = decision.make_plan()
+            single_run.run_plan(plan, confirmed=yes, decision=decision)
+            assert plan == decision.make_plan()
 
     def run_schedule(self, **tables):
         Path("given.toml").write_text(tomli_w.dumps(tables))
         self.run(schedule="given.toml")
 
     def survey_late(self, setup, decision=None):
-        """Do what the run's process does once the nodes are ready. It stores its plan in the current folder."""
+        """Do what the run's process does once the nodes are ready. Return its set-up, whose plan it stores in the current folder."""
         cluster = SimpleNamespace(nodes=self.nodes, apart={}, read_containers=AsyncMock(return_value=self.seen))
-        return asyncio.run(decide_again(decision, setup, cluster, Path()))
+        given = deepcopy(setup.plan)
+        _, revised = asyncio.run(decide_again(decision, setup, cluster, Path()))
+        assert setup.plan == given
+        return revised
 
     def play(self, run):
         """Send each line to its worker, also those that were left out: a worker must refuse them by itself."""
+        self.plan = run.setup.plan
         self.driver = run.setup.schedule(NODES, mechanisms=MECHANISMS)
         announce_decisions(self.driver, SimpleNamespace(emit=lambda *_: None))
         asyncio.run(self._invoke_lines())

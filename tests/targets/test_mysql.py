@@ -113,8 +113,9 @@ async def test_run_records_promise_that_differs_from_plan(monkeypatch):
     _, (access,) = attach(monkeypatch, Server("11.8.2-MariaDB", innodb_snapshot_isolation="ON"))
     setup, events = set_up(Plan("mariadb")), []
     assert setup.plan.expected == "read-committed"
-    await update_promise(setup, access, lambda *event: events.append(event))
-    assert setup.plan.expected == "snapshot-isolation" and events == [("promised", {"model": "snapshot-isolation"})]
+    updated = await update_promise(setup, access, lambda *event: events.append(event))
+    assert setup.plan.expected == "read-committed"
+    assert updated.plan.expected == "snapshot-isolation" and events == [("promised", {"model": "snapshot-isolation"})]
 
 
 def test_snapshot_isolation_is_not_expected_before_settings_are_read(monkeypatch):

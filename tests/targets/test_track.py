@@ -23,7 +23,7 @@ def test_finding_has_two_valid_and_different_runs(name, monkeypatch):
     for side in SIDES:
         assert main(["run", *finding.words(side), "--seed", "1"]) == 0
         plan = plans[-1]
-        set_up(plan)  # refuses what does not exist or fit
+        plan = set_up(plan).plan  # refuses what does not exist or fit
         assert plan.time_limit <= 120 and (plan.cluster == "docker" or plan.target == "quorum_store")
     assert finding.source and finding.finds and plans[0] != plans[1]
     assert not (finding.stop and "lost-write" in finding.finds), "a loss shows only in the final reads"

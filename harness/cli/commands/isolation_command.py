@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
 from splitbrain.harness.core.masking import mask
@@ -53,7 +54,7 @@ def isolation_command(plan: Plan, options: Mapping[str, Any]) -> int:
     if plan.target and not issubclass(load_target_class(plan.target), MeasuresIsolation):
         raise UsageError(f"--isolation-table needs {SUPPORTED}, not {plan.target}", way_out="omit it to test this system under load")
     if not plan.urls:
-        _admit_project(plan, bool(options.get("yes")))
+        plan = _admit_project(plan, bool(options.get("yes")))
     target, run_id, store = make_target(plan), secrets.token_hex(3), Path(plan.store)
     folder = store / f"{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}-isolation-{target.name}-{run_id}"
     with report_write_errors(store, "nothing was touched"):
@@ -73,8 +74,8 @@ def isolation_command(plan: Plan, options: Mapping[str, Any]) -> int:
     return table.exit_code
 
 
-def _admit_project(plan: Plan, confirmed: bool) -> None:
-    """Set the plan's target to the project's only SQL database, unless it has one. Raise SplitbrainError if that must not be written to."""
+def _admit_project(plan: Plan, confirmed: bool) -> Plan:
+    """Return the plan with a target, by default the project's only SQL database. Raise SplitbrainError if that must not be written to."""
     from splitbrain.harness.run.preparation.consent import admit_attached_table
     from splitbrain.harness.run.preparation.selection import select_only_system
     from splitbrain.harness.run.preparation.startup import await_startup
@@ -93,8 +94,8 @@ def _admit_project(plan: Plan, confirmed: bool) -> None:
         raise UsageError(problem, "nothing was touched", "select one with --service")
     commands = [f"splitbrain run {system.target} with the same options" for system in project.systems]
     system = project.systems[0] if plan.target else select_only_system(project, commands)
-    plan.target = system.target
     admit_attached_table(system, confirmed)
+    return replace(plan, target=system.target)
 
 
 async def _measure(plan: Plan, target: Target, run_id: str, options: Mapping[str, Any]) -> IsolationTable:

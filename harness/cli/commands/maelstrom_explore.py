@@ -74,6 +74,7 @@ def explore_command(plan: Plan, options: Mapping[str, Any]) -> int:
     require_linux("exploring the orders of messages")
     check_junit_path(options["junit"])
     setup = set_up(plan)
+    plan = setup.plan
     setup.target.recipe()  # raises if the node program is missing
     loss = DEFAULT_LOSS if options["loss"] < 0 else options["loss"]
     quiet = options["quiet"] or options["json"]
@@ -87,17 +88,20 @@ def explore_command(plan: Plan, options: Mapping[str, Any]) -> int:
         exploration = msgspec.json.decode(result_file.read_bytes(), type=ExploreResult)
     if exploration.order is None:
         if not exploration.is_valid and exploration.example is not None:  # store one order, so that the reason can be examined
-            plan.target_options["replay"] = msgspec.json.encode(exploration.example).decode()
-            exploration.folder = str(run_plan(plan, quiet=True).folder)
+            exploration.folder = str(run_plan(_plan_replay(plan, exploration.example), quiet=True).folder)
         return _report_no_anomaly(exploration, plan, options["json"], options["junit"])
     if not options["json"]:
         undecided = f"; {_describe_undecided(exploration)}" if exploration.undecided else ""
         print(f"{exploration.says}{undecided}\n", flush=True)
-    plan.target_options["replay"] = text = msgspec.json.encode(exploration.order).decode()
+    plan = _plan_replay(plan, exploration.order)
     if exploration.played is not None:
         # Cache the execution, so that the run below records it instead of playing the order again.
-        played_orders[text] = exploration.played
+        played_orders[plan.target_options["replay"]] = exploration.played
     return run_and_report(plan, True, options["json"], True, options["details"], options["junit"])
+
+
+def _plan_replay(plan: Plan, order: Order) -> Plan:
+    return msgspec.structs.replace(plan, target_options={**plan.target_options, "replay": msgspec.json.encode(order).decode()})
 
 
 def _describe_undecided(exploration: ExploreResult) -> str:

@@ -49,13 +49,13 @@ def repeat_command(options: Mapping[str, Any], explicit: set[str], prepare_run: 
     symptom, interrupted = Symptom.of(results), False
     plan, series, repeat = _prepare(folder, results, options, explicit, prepare_run, resources)
     if "store" not in explicit:
-        plan.store = str(folder / "repeats")
+        plan = msgspec.structs.replace(plan, store=str(folder / "repeats"))
         if (folder / "repeats").is_symlink():  # it may lead out of the run's folder
             raise UsageError(f"{plan.store} is a symbolic link", way_out="name another folder for the repeats: --store DIR")
     undecided: list[Undecided] = []
     for number in range(1, options["repeat"] + 1):
         try:
-            end = repeat(number)
+            end = repeat(number, plan.store)
         except SplitbrainError as error:
             if number == 1:
                 raise
@@ -79,14 +79,14 @@ def repeat_command(options: Mapping[str, Any], explicit: set[str], prepare_run: 
 
 def _prepare(
     folder: Path, results: Results, options: Mapping[str, Any], explicit: set[str], prepare_run: PrepareRun, resources: ExitStack
-) -> tuple[Plan, Series, Callable[[int], RunEnd]]:
-    """Return the plan of the repeats, their empty series, and the function that makes the repeat with a given number."""
+) -> tuple[Plan, Series, Callable[[int, str], RunEnd]]:
+    """Return the plan of the repeats, their empty series, and the function that makes the repeat with a given number in a given store."""
     if identify_run(folder) is SCENARIO_RUN:
         plan, make_run = build_trial_repeat(folder, results, options, explicit)
 
-        def repeat_trial(_number: int) -> RunEnd:
-            with provide_copy(plan, is_application=True):
-                return complete_run(make_run())
+        def repeat_trial(_number: int, store: str) -> RunEnd:
+            with provide_copy(msgspec.structs.replace(plan, store=store), is_application=True) as attached:
+                return complete_run(make_run(attached))
 
         return plan, Series(), repeat_trial
     replay_options = {**options, "target": str(folder)}
@@ -94,14 +94,14 @@ def _prepare(
     plan = first.make_plan()
     series = _describe_changes(plan, folder, explicit)
 
-    def repeat(number: int) -> RunEnd:
+    def repeat(number: int, store: str) -> RunEnd:
         decision = first
         if number > 1 and plan.compose_files:
             resources.close()  # removes the previous copy
             decision, _ = prepare_run(replay_options, explicit, resources)
-        fresh = msgspec.structs.replace(decision.make_plan(), store=plan.store)
+        fresh = msgspec.structs.replace(decision.make_plan(), store=store)
         if number > 1 and plan.is_borrowed:  # it may have got data meanwhile
-            fresh.admission = msgspec.structs.replace(fresh.admission, inspected=False)
+            fresh = msgspec.structs.replace(fresh, admission=msgspec.structs.replace(fresh.admission, inspected=False))
         return run_plan(fresh, True, allow_commands, bool(options["yes"]) or number > 1, decision, resources.close)
 
     return plan, series, repeat

@@ -65,8 +65,7 @@ def _dispatch_run(options: Mapping[str, Any], explicit: set[str], resources: Exi
 
             check_table_options(str(options["target"]), explicit)
             plan = plan_from_options(options, explicit)
-            resources.enter_context(provide_copy(plan))
-            return isolation_command(plan, options)
+            return isolation_command(resources.enter_context(provide_copy(plan)), options)
         elif (suite := find_suite(options, explicit)) is not None:
             run, plan = build_scenario_run(suite, options, explicit, resources), Plan(suite.source)
         else:
@@ -176,9 +175,20 @@ def run_and_report(
             notices.extend(_write_fixes(run_end, decision.request))
         return run_end
 
-    exit_code = report_run(run, plan, as_json, details, junit, html)
+    exit_code = report_run(run, _name_workload(plan) if junit else plan, as_json, details, junit, html)
     print_notices(notices)
     return exit_code
+
+
+def _name_workload(plan: Plan) -> Plan:
+    """Return the plan with the workload that it will run, which is part of the test's name."""
+    from splitbrain.harness.run.planning.setup import settle_workload
+    from splitbrain.harness.store.resolve import make_target
+
+    try:
+        return settle_workload(plan, make_target(plan))[0]
+    except SplitbrainError:  # the run reports it
+        return plan
 
 
 def _write_fixes(run_end: single_run.RunEnd, request: Request) -> list[str]:

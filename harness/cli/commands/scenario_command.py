@@ -77,7 +77,7 @@ def build_scenario_run(suite: Suite, options: Mapping[str, Any], explicit: set[s
 
     plan, limit_s = plan_application_run(suite.source, options, explicit)
     settle_project_files(plan)
-    resources.enter_context(provide_copy(plan, is_application=True))
+    plan = resources.enter_context(provide_copy(plan, is_application=True))
     return ScenarioRun(suite, plan, Settings(limit_s, options["trial"], options["exhaustive"]), bool(options["quiet"] or options["json"]))
 
 
@@ -94,7 +94,9 @@ def plan_application_run(target: str, options: Mapping[str, Any], explicit: set[
     return plan, limit_s
 
 
-def build_trial_repeat(folder: Path, results: Results, options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, Callable[[], Run]]:
+def build_trial_repeat(
+    folder: Path, results: Results, options: Mapping[str, Any], explicit: set[str]
+) -> tuple[Plan, Callable[[Plan], Run]]:
     """Return the plan of the user's own stored run, and a function that makes a run of its first finding's trial, from today's file."""
     from splitbrain.harness.report.scenarios.facts import read_finding
     from splitbrain.harness.scenarios.campaign import Settings
@@ -111,4 +113,4 @@ def build_trial_repeat(folder: Path, results: Results, options: Mapping[str, Any
         raise UsageError(f"{folder} has no trial from a scenario file to repeat", way_out=hint)
     plan.store = options["store"]
     suite, settings = load_suite(Path(plan.target)), Settings(only=trial.name if trial.injections else trial.scenario)
-    return plan, lambda: ScenarioRun(suite, plan, settings, quiet=True)
+    return plan, lambda attached: ScenarioRun(suite, attached, settings, quiet=True)

@@ -96,7 +96,7 @@ def search_command(plan_options: Mapping[str, Any], options: SearchOptions) -> i
     limit_s = parse_duration_option(options.for_)
     search = _prepare_search(plan_options, options)
     folder = search.folder
-    _store_search_plan(search.plan, folder)
+    search = search._replace(plan=_store_search_plan(search.plan, folder))
     code, stopped_by = 0, None
     with _lock_folder(folder):
         loop = SearchLoop(search, partial(_print_run, names_workload=bool(search.other_workloads)), _print_line)
@@ -141,37 +141,38 @@ def _prepare_search(plan_options: Mapping[str, Any], options: SearchOptions) -> 
         obtain_consent(decision)
         plan = decision.make_plan()
     folder = Path(plan.store) / f"search-{options.name or _name_search(plan)}"
-    _keep_derived_settings(request, plan, folder)
-    setup = set_up(plan)
+    setup = set_up(_keep_derived_settings(request, plan, folder))
     if series is not None:
         announce_series(setup)
-        confirm_named_faults(setup, options.yes)
+        setup = confirm_named_faults(setup, options.yes)
+    plan = setup.plan
     has_episodes = bool(setup.schedule(setup.nodes or node_names(plan.nodes)).episodes)
     has_stored_limit = is_from_plan and not request.plan.failure  # that of an assessment's row fits only its one fault
     fits_time_limit = has_episodes and not has_stored_limit and "time_limit" not in options.explicit
     if fits_time_limit:
-        plan.time_limit = fit_time_limit(setup.failover_s)
+        plan = msgspec.structs.replace(plan, time_limit=fit_time_limit(setup.failover_s))
     other_workloads = list_other_workloads(plan) if takes_turns else ()
     return SearchSettings(plan, folder, jobs, options.random, other_workloads, series, capacity, confirmed, fits_time_limit)
 
 
-def _keep_derived_settings(request: Request, plan: Plan, folder: Path) -> None:
-    """Let a search that is resumed go on with the values that it began with, where they are not the user's."""
+def _keep_derived_settings(request: Request, plan: Plan, folder: Path) -> Plan:
+    """Return the plan with the values that a resumed search began with, where they are not the user's."""
     if not (folder / "plan.toml").is_file():
-        return
+        return plan
     stored = read_plan(folder / "plan.toml")
     if plan.is_borrowed:  # earlier releases did not count a running system's nodes
-        plan.nodes = stored.nodes
+        plan = msgspec.structs.replace(plan, nodes=stored.nodes)
     failover_s, stored_s = plan.target_options.get("T"), stored.target_options.get("T")
     if "T" in request.plan.target_options or failover_s == stored_s:
-        return
+        return plan
     measured_s = load_failover_time(load_target_class(plan.target).name, plan.cluster, request.plan.target_options)
     if plan.attach and failover_s != measured_s:  # the system's settings have changed
-        return
+        return plan
     print_notices(["note: the search goes on with the failover time that it began with"])
-    plan.target_options.pop("T", None)
+    options = {name: value for name, value in plan.target_options.items() if name != "T"}
     if stored_s is not None:
-        plan.target_options["T"] = stored_s
+        options["T"] = stored_s
+    return msgspec.structs.replace(plan, target_options=options)
 
 
 def _name_search(plan: Plan) -> str:
@@ -244,8 +245,8 @@ def _build_plan(plan_options: Mapping[str, Any], options: SearchOptions) -> Plan
     return plan
 
 
-def _store_search_plan(plan: Plan, folder: Path) -> None:
-    """Store the plan of a new search. Raise UsageError if a search with this name has a different plan."""
+def _store_search_plan(plan: Plan, folder: Path) -> Plan:
+    """Store the plan of a new search, and return the plan to go on with. Raise UsageError if a search with this name has another."""
     path = folder / "plan.toml"
     if path.is_file():
         stored = read_plan(path)
@@ -255,9 +256,9 @@ def _store_search_plan(plan: Plan, folder: Path) -> None:
         stored.workload_options = {name: implied[name] for name in plan.workload_options if name in implied} | stored.workload_options
         if stored.allowed_faults == sorted(stored.nemesis):  # an earlier release stored the harmless faults in place of `default`
             stored.nemesis = plan.nemesis
-        plan.frequent_snapshots = stored.frequent_snapshots  # a search of an earlier release continues as it began
-        plan.crash_places = stored.crash_places
-        plan.load_style = stored.load_style  # a search goes on with the load that it began with
+        # A search of an earlier release continues as it began.
+        plan = msgspec.structs.replace(plan, frequent_snapshots=stored.frequent_snapshots, crash_places=stored.crash_places)
+        plan = msgspec.structs.replace(plan, load_style=stored.load_style)  # a search goes on with the load that it began with
         if stored.set_up == mask_command(plan.set_up):
             stored.set_up = plan.set_up
         if plan.attach:  # the clients are fitted to the connections that are free now
@@ -266,10 +267,11 @@ def _store_search_plan(plan: Plan, folder: Path) -> None:
         if changed := [name for name in compared if mask_option(getattr(stored, name)) != mask_option(getattr(plan, name))]:
             message = f"{folder} holds a search with different settings: {changed[0].replace('_', '-')} is {getattr(stored, changed[0])!r}"
             raise UsageError(message, way_out="give this search another name with --name NAME")
-        return
+        return plan
     with report_write_errors(folder.parent, "nothing was run"):
         (folder / "runs").mkdir(parents=True, exist_ok=True)
         store_plan(plan, path)
+    return plan
 
 
 def _print_run(run: SearchRun, new: list[str], names_workload: bool = False) -> None:

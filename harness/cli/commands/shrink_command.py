@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from splitbrain.harness.cli.commands.url_commands import split_urls
 from splitbrain.harness.cli.options import parse_duration_option
@@ -75,9 +76,10 @@ def shrink_command(run: str, options: ShrinkOptions) -> int:
     folder = choose_history_run(named, options.anomaly)
     require_history(folder, "fault schedule to shrink")
     case, anomaly = _read_test_case(folder, options.allow_code, urls), _choose_anomaly(folder, options.anomaly)
-    schedule, case.plan.schedule = case.plan.schedule, ""  # each case brings its own
+    schedule = case.plan.schedule
+    case = case._replace(plan=replace(case.plan, schedule=""))  # each case brings its own
     if options.set_up:  # it is stored without its passwords
-        case.plan.set_up = options.set_up
+        case = case._replace(plan=replace(case.plan, set_up=options.set_up))
         check_attach(case.plan)
     if by_url := bool(case.plan.urls):
         _admit_urls(case.plan, folder, options._replace(urls=urls))
@@ -178,8 +180,8 @@ def _admit_attached(case: ShrinkCase, folder: Path, options: ShrinkOptions) -> t
     # Only the faults that the run injected count as named. Its original schedule may have others.
     recorded = folder / "schedule.toml"
     named = list_named_faults(load_toml(recorded), recorded) if case.lines else set()
-    case.plan.nemesis, case.plan.chosen_faults = [], []  # the recorded lines replace them
-    plan, attached = open_attached_series(_make_request(case.plan, options), options.jobs, options.scheduler, named)
+    without_faults = replace(case.plan, nemesis=[], chosen_faults=[])  # the recorded lines replace them
+    plan, attached = open_attached_series(_make_request(without_faults, options), options.jobs, options.scheduler, named)
     # Asking for a fault once is no consent to dozens of them, and the data may be newer than the run.
     harmful = attached.judge(plan, attached.state).dangerous
     print_notices(f"warning: {text}" for text in format_warnings(harmful))

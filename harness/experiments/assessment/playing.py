@@ -222,8 +222,7 @@ class Assessment:
     def _run_part(self, part: Part, setup: Setup, decision: Decision, quiet: bool) -> Results | None:
         """Return the results of a part's run, or None if it has none. Raise KeyboardInterrupt if it was interrupted."""
         admission = setup.plan.admission
-        admission = replace(admission, warned=(*admission.warned, *self._warned))
-        setup = setup._replace(plan=replace(setup.plan, admission=admission))
+        setup = setup.revise(admission=replace(admission, warned=(*admission.warned, *self._warned)))
         self._surveyed.clear()
         run = HistoryRun(setup, quiet, self._request.confirmed, decision, partial(self._create_part_folder, part, setup))
         end = single_run.complete_run(run)

@@ -77,7 +77,7 @@ class _PlacedStep(NamedTuple):
 
 def discover_moves(plan: Plan) -> Moves:
     """Find the plan's moves by sampling a long random schedule."""
-    setup = set_up(msgspec.structs.replace(plan))
+    setup = set_up(plan)
     nodes = setup.nodes or node_names(plan.nodes)  # the names of attached nodes are not known yet, and no move has a name
     episodes = setup.schedule(nodes, is_searched=True).episodes
     has_primary = can_name_primary(setup.target) and len(nodes) > 1
@@ -96,8 +96,7 @@ def discover_moves(plan: Plan) -> Moves:
 
 def _list_place_episodes(setup: Setup, nodes: Sequence[str]) -> list[str]:
     """A search's runs are usually too short for the default to include them."""
-    long_plan = msgspec.structs.replace(setup.plan, time_limit=MIN_PLACES_LIMIT_S)
-    return list(setup._replace(plan=long_plan).schedule(nodes).place_episodes)
+    return list(setup.revise(time_limit=MIN_PLACES_LIMIT_S).schedule(nodes).place_episodes)
 
 
 def _sample_faults(setup: Setup, nodes: Sequence[str], has_episodes: bool) -> list[dict[str, Any]]:

@@ -213,11 +213,11 @@ class SearchLoop:
             raise lasting_damage
 
     def _execute(self, number: int, generated: GeneratedSchedule | None, plan: Plan) -> ChildResult:
-        """Put the schedule into the plan, and run that."""
+        """Run the plan, with the generated schedule if there is one."""
         schedule, series = self.search.folder / f"schedule-{number}.toml", self.search.series
         if generated is not None:
             schedule.write_text(generated.format_toml(self.search.named))
-            plan.schedule, plan.nemesis = str(schedule), []
+            plan = msgspec.structs.replace(plan, schedule=str(schedule), nemesis=[])
         try:
             if series is None:
                 return run_in_subprocess(plan, html=False, confirmed=self.search.confirmed)

@@ -150,7 +150,8 @@ class ScheduleChooser:
             self.give_up_points("they need traced system calls, and a search does not trace the output of a copy")
             return
         try:
-            check_points_supported(self.plan, set_up(self.plan).cluster)
+            setup = set_up(self.plan)
+            check_points_supported(setup.plan, setup.cluster)
         except UsageError as error:
             self.give_up_points(error.seen)
 

@@ -36,7 +36,7 @@ def switch_workload(plan: Plan, name: str) -> Plan:
     setup = set_up(switched)  # fills in the target's options and promise for this workload
     if plan.max_loss:
         setup.make_workload(node_names(plan.nodes), "")  # refuses one that cannot count lost writes
-    return switched
+    return setup.plan
 
 
 def choose_workload(workloads: Sequence[str], earlier: Iterable[tuple[str, str]], strategy: str) -> str:

@@ -489,7 +489,7 @@ class CrashRunner:
 
     async def _set_up(self) -> None:
         await retry_hook(self.target, "set_up", self.cluster, self.folder)
-        await update_promise(self.setup, self.access(self.node), self.events.emit)
+        self.setup = await update_promise(self.setup, self.access(self.node), self.events.emit)
 
     async def _poll_quickly(self, limit_s: float = QUICK_POLLS_FOR_S) -> bool:
         """Return True as soon as the node serves, and False if it exits or the time is up."""

@@ -9,6 +9,8 @@ import inspect
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from msgspec.structs import replace
+
 from splitbrain.harness.core.protocols.capabilities import RemovableSet, own_name
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
@@ -17,10 +19,11 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.toml_file import load_toml
 
 
-def settle_load_style(plan: Plan) -> None:
-    """Give a plan with the default faults the extended load, unless it has a style."""
+def settle_load_style(plan: Plan) -> Plan:
+    """Return the plan with the extended load if it has the default faults, unless it has a style."""
     if not plan.load_style and "default" in plan.nemesis and not plan.schedule and not plan.failure:
-        plan.load_style = "extended"
+        return replace(plan, load_style="extended")
+    return plan
 
 
 def accepts_loss(plan: Plan) -> bool:

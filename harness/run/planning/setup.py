@@ -10,6 +10,8 @@ import inspect
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
+from msgspec.structs import replace
+
 from splitbrain.harness.check.losses.accepted_loss import WORKLOAD_HINT, CountsLosses
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.behind import PROBE_KEY
@@ -82,6 +84,10 @@ class Setup(NamedTuple):
     effects: frozenset[str] = frozenset()
     sweep: SweepSettings | None = None
     application: Target | None = None
+
+    def revise(self, **fields: Any) -> Setup:
+        """Return this set-up with a new plan, in which these fields differ. Nothing is resolved or validated again."""
+        return self._replace(plan=replace(self.plan, **fields))
 
     @property
     def load_target(self) -> Target:
@@ -230,37 +236,45 @@ def add_route_hazards(plan: Plan, hazards: Hazards) -> Hazards:
 
 
 def set_up(plan: Plan, sweep: SweepSettings | None = None) -> Setup:
-    """Resolve the plan. Raise UsageError for names that do not exist, do not fit together, or do not work on this cluster."""
+    """Resolve the plan. The result has a new plan, which states what the given one left open.
+
+    Raise UsageError for names that do not exist, do not fit together, or do not work on this cluster.
+    """
     target = make_target(plan)
-    plan.workload = plan.workload or choose_loss_workload(plan, target.workloads)
-    workload = load_workload_class(plan, target)
-    plan.workload = plan.workload or workload.name
+    plan, workload = settle_workload(plan, target)
     if not plan.attach and not plan.crash and sweep is None:  # a sweep also crashes what the first write creates
         target.workload_name = workload.name
     if isinstance(target, FileTarget):
         target.is_on_copy = bool(plan.compose_files)
         target.accept_run(workload.name, bool(plan.via))
     if plan.consistency in ("", workload.model):  # the checkers of weaker models may not take the operations that these options add
-        plan.workload_options = {**choose_default_options(plan, target, workload, sweep), **plan.workload_options}
-    settle_load_style(plan)
-    implied_options = {**_draw_sql(plan, target), **imply_set_options(plan, sweep is not None)}
+        plan = replace(plan, workload_options={**choose_default_options(plan, target, workload, sweep), **plan.workload_options})
+    plan, sql_options = _draw_sql(settle_load_style(plan), target)
+    implied_options = {**sql_options, **imply_set_options(plan, sweep is not None)}
     options = read_options(workload.options, {**implied_options, **plan.workload_options}, f"workload {workload.name}")
     target.planned_load = PlannedLoad(workload.name, options, workload.list_planned_keys(options))
     check_fit(target, workload, options)
     list_invariants(target)  # a mistake in them is reported before any node starts
     nodes = [] if plan.attach else target.node_names(plan.nodes)
-    plan.nodes = len(nodes) or plan.nodes  # a target without peers has one node
+    plan = replace(plan, nodes=len(nodes) or plan.nodes)  # a target without peers has one node
     if plan.cluster == "local" and nodes and (recipe := target.recipe()) is not None and recipe.image:
-        plan.cluster = "docker"  # an image runs nowhere else
+        plan = replace(plan, cluster="docker")  # an image runs nowhere else
     setup = Setup(plan, target, workload, options, load_cluster_class(plan.cluster), nodes)
     if has_database(plan):
         setup = setup._replace(target=make_database(plan), application=target)
         setup.target.planned_load = PlannedLoad("set", {}, [PROBE_KEY])  # the probe writes to it directly
-    plan.promised = setup.get_promised_model()  # recomputed: the plan may come from a run with other options
+    setup = setup.revise(promised=setup.get_promised_model())  # recomputed: the plan may come from a run with other options
     _check_steps(setup)
     effects = _resolve_crash_effects(setup, sweep) if plan.crash or sweep else check_faults(setup)
     _check_cluster(setup)
     return setup._replace(effects=effects, sweep=sweep)
+
+
+def settle_workload(plan: Plan, target: Target) -> tuple[Plan, type[Workload]]:
+    """Return the plan with the name of the workload that it runs, and that workload. Raise UsageError if there is none."""
+    plan = replace(plan, workload=plan.workload or choose_loss_workload(plan, target.workloads))
+    workload = load_workload_class(plan, target)
+    return replace(plan, workload=plan.workload or workload.name), workload
 
 
 def choose_default_options(plan: Plan, target: Target, workload: type[Workload], sweep: SweepSettings | None) -> Mapping[str, Any]:
@@ -293,15 +307,14 @@ def _has_own_cas(client: type) -> bool:
     return True
 
 
-def _draw_sql(plan: Plan, target: Target) -> Mapping[str, Any]:
-    """Put the run's SQL variants into the plan, so that a replay has the same ones. Return the workload options that they imply."""
+def _draw_sql(plan: Plan, target: Target) -> tuple[Plan, Mapping[str, Any]]:
+    """Return the plan with the run's SQL variants, so that a replay has the same ones, and the workload options that they imply."""
     if SQL not in plan.target_options or not isinstance(target, HasVariedSql):
-        return {}
+        return plan, {}
     option, workload_options = target.draw_sql(plan.seed, plan.workload)
     target.opt = {**target.opt, SQL: option}
     others = {name: value for name, value in plan.target_options.items() if name != SQL}
-    plan.target_options = {**others, SQL: option} if option else others
-    return workload_options
+    return replace(plan, target_options={**others, SQL: option} if option else others), workload_options
 
 
 def _check_steps(setup: Setup) -> None:

@@ -34,8 +34,11 @@ NO_FAULTS = "no fault was injected"
 Request = Callable[[Access], Awaitable[None]]
 
 
-async def open_entry_routes(setup: Setup, running: Running, serving: Sequence[str], emit: Emit, say: Say) -> EntryRoutes:
-    """Check the cluster's entry point, record it, and return the routes through it. Raise SplitbrainError if it cannot be used."""
+async def open_entry_routes(setup: Setup, running: Running, serving: Sequence[str], emit: Emit, say: Say) -> tuple[EntryRoutes, Setup]:
+    """Check the cluster's entry point, and record it. Raise SplitbrainError if it cannot be used.
+
+    Return the routes through it, and the set-up with the promise that holds on them.
+    """
     target, cluster = running.target, running.cluster
     entry = cluster.entry_point
     assert entry is not None
@@ -53,9 +56,9 @@ async def open_entry_routes(setup: Setup, running: Running, serving: Sequence[st
         changes = {await target.adapt_to_entry_point(_allow_time(routes.make_access(node))) for node in entry.nodes}
         for change in sorted(filter(None, changes)):
             emit("warning", {"says": f"{entry.label} {change}"})
-            setup.plan.promised = get_promised_model(target, setup.workload, setup.options)
+            setup = setup.revise(promised=get_promised_model(target, setup.workload, setup.options))
             emit("promised", {"model": setup.plan.promised})
-    return routes
+    return routes, setup
 
 
 def _describe_route(entry: EntryPoint) -> str:

@@ -17,15 +17,18 @@ from splitbrain.harness.store.events import EventLog
 EFFECTS_NEEDING_OWN_NODES = (EFFECTS_NEEDING_VOLUME - {"disk:slow"}) | {"version", "membership"}  # no borrowed system has these
 
 
-def confirm_named_faults(setup: Setup, confirmed: bool) -> None:
-    """Warn about the dangerous faults that the user has named, and ask at a terminal. The run's own process could not ask."""
+def confirm_named_faults(setup: Setup, confirmed: bool) -> Setup:
+    """Warn about the dangerous faults that the user has named, and ask at a terminal. The run's own process could not ask.
+
+    Return the set-up with these warnings noted, so that the run does not repeat them.
+    """
     if not setup.hazards:
-        return
+        return setup
     clearance: Clearance = setup.schedule(setup.nodes).clearance
     supported = [name for name in clearance.dangerous if clearance.permitted[name].effect not in EFFECTS_NEEDING_OWN_NODES]
     warnings = confirm_dangerous_faults({name: clearance.dangerous[name] for name in supported}, confirmed)
     admission = setup.plan.admission
-    setup.plan.admission = msgspec.structs.replace(admission, warned=(*admission.warned, *warnings))
+    return setup.revise(admission=msgspec.structs.replace(admission, warned=(*admission.warned, *warnings)))
 
 
 def announce_series(setup: Setup) -> None:

@@ -18,8 +18,8 @@ from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.store.resolve import get_promise
 
 
-async def update_promise(setup: Setup, access: Access, emit: Callable[[str, Mapping[str, Any]], Any]) -> None:
-    """Let the target read its settings from a node that is ready, and correct the plan's promise.
+async def update_promise(setup: Setup, access: Access, emit: Callable[[str, Mapping[str, Any]], Any]) -> Setup:
+    """Let the target read its settings from a node that is ready, and return the set-up with the corrected promise.
 
     Emit `waived` if the user's options give up a guarantee that the workload relies on, `overwrites` if the promise says so, `sql` if
     the run has varied SQL, and `overrides` for an attached system. A UsageError of the target is passed on.
@@ -36,7 +36,6 @@ async def update_promise(setup: Setup, access: Access, emit: Callable[[str, Mapp
         emit("overrides", {"settings": list(target.list_overrides()), "own": own})
     model = setup.get_promised_model()
     if model != setup.plan.promised:
-        setup.plan.promised = model
         emit("promised", {"model": model})
     if (row := target.promise(setup.workload.name)) is not None and row.overwrites:
         emit("overwrites", {})
@@ -44,3 +43,4 @@ async def update_promise(setup: Setup, access: Access, emit: Callable[[str, Mapp
     rows = [get_promise(target, setup.workload, setup.options), *lossy]
     for says, loses_writes in {row.says: row.loses_writes for row in rows if row is not None and row.waived}.items():
         emit("waived", {"says": says, "loses_writes": loses_writes})
+    return setup.revise(promised=model)

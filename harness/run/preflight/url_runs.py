@@ -19,8 +19,8 @@ from splitbrain.harness.store.resolve import check_fit
 CONNECTIONS_PER_CLIENT = 2  # one to the primary, and one to its own node
 
 
-def admit_run(setup: Setup, run_id: str, confirmed: bool) -> None:
-    """Raise SplitbrainError unless the run may write to the plan's URLs."""
+def admit_run(setup: Setup, run_id: str, confirmed: bool) -> Setup:
+    """Return the set-up with the clients and connections that the servers have room for. Raise SplitbrainError unless it may write."""
     plan, target = setup.plan, setup.target
     clients = plan.threads(len(target.servers))
     if plan.max_connections < CONNECTIONS_PER_CLIENT * clients:
@@ -32,10 +32,12 @@ def admit_run(setup: Setup, run_id: str, confirmed: bool) -> None:
     survey = asyncio.run(run_preflight(target))
     check_fit(target, setup.workload, setup.options)  # the survey may have shown that this server lacks a capability
     if (fitted := fit_clients(survey, clients, plan.admission.may_reduce_clients)) != clients:
-        plan.concurrency = str(fitted)
+        setup = setup.revise(concurrency=str(fitted))
         print_notices([describe_fewer_clients(survey, clients, fitted)])
-    plan.admission = Admission(inspected=True, connections=count_client_connections(survey), warned=tuple(survey.warnings))
-    confirm_writes(target, run_id, confirmed, plan.keep_data, [f"its {fitted} clients use {_describe_caps(plan)}"], survey)
+    admission = Admission(inspected=True, connections=count_client_connections(survey), warned=tuple(survey.warnings))
+    setup = setup.revise(admission=admission)
+    confirm_writes(target, run_id, confirmed, plan.keep_data, [f"its {fitted} clients use {_describe_caps(setup.plan)}"], survey)
+    return setup
 
 
 def admit_series(plan: Plan, target: Target, duration: str, confirmed: bool) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from msgspec.structs import replace
+
 from splitbrain.harness.clusters.admission import (
     CONSENT_HINT,
     NOTHING_WRITTEN,
@@ -82,8 +84,8 @@ def _describe_detection(decision: Decision, system: SystemReport) -> Iterator[st
 
 def format_decided_command(decision: Decision, system: SystemReport) -> str:
     """Return the command that names the detected system, and gets the same decision."""
-    plan = decision.make_plan()
-    plan.target_options = dict(decision.request.plan.target_options)  # that command derives the others again
+    given_options = decision.request.plan.target_options  # that command derives the others again
+    plan = replace(decision.make_plan(), target_options=given_options)
     return format_run_command(plan, system, decision.request.other_options)
 
 

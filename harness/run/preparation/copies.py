@@ -5,8 +5,10 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
+
+from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.masking import MASK_IN_COMMAND
@@ -23,53 +25,53 @@ class _DataMissed(CopyDiscarded):
 
 
 @contextlib.contextmanager
-def provide_copy(plan: Plan, is_application: bool = False) -> Iterator[None]:
-    """Let the plan attach to a fresh copy during the block. Do nothing if it names no Compose files.
+def provide_copy(plan: Plan, is_application: bool = False) -> Iterator[Plan]:
+    """Yield a plan that attaches to a fresh copy, which lasts as long as the block; or the same plan, if it names no Compose files.
 
     A copy whose disks turn out to miss its servers' data is replaced first, once.
     """
     if not plan.compose_files:
-        yield
+        yield plan
         return
     _check_source(plan)
     if list_local_commands(plan.schedule) or plan.set_up:
         _say("note: your commands get the copy's COMPOSE_PROJECT_NAME and COMPOSE_FILE, but nothing confines them to it")
-    with contextlib.suppress(_DataMissed), _attach_to_copy(plan, is_application, plan.reuse_images):
+    with contextlib.suppress(_DataMissed), _attach_to_copy(plan, is_application, plan.reuse_images) as attached:
         # Scenarios have no disk faults, and the first copy of a series has looked for the data.
-        if not is_application and not plan.reuse_images:
-            _discard_if_data_is_missed(plan)
-        yield
+        missed = {} if is_application or plan.reuse_images else _find_mountable_data(attached)
+        if missed:
+            _announce_second_start(missed)
+            raise _DataMissed
+        yield attached
         return
     with contextlib.ExitStack() as stack:
         try:
-            stack.enter_context(_attach_to_copy(plan, reuse_images=True))
+            attached = stack.enter_context(_attach_to_copy(replace(plan, found_data=plan.found_data | missed), reuse_images=True))
         except SetupError as error:  # an entry script may fail on a mount point, which is no fault of the project
             _say(f"note: with those disks, {error.seen}; so the copy starts without them, and its disk faults will not count")
-            plan.found_data = {}
-            stack.enter_context(_attach_to_copy(plan, reuse_images=True))
-        yield
+            attached = stack.enter_context(_attach_to_copy(replace(plan, found_data={}), reuse_images=True))
+        yield attached
 
 
-def _discard_if_data_is_missed(plan: Plan) -> None:
-    """Set the plan's `found_data` and raise _DataMissed if another copy could have more of the data on its disks."""
+def _find_mountable_data(plan: Plan) -> dict[str, tuple[str, ...]]:
+    """Return each service's data folders that the disks of the plan's copy miss, and that those of another copy could hold."""
     from splitbrain.harness.clusters.docker.copies.disks import can_have_more_disks
     from splitbrain.harness.clusters.docker.copies.disks_folders import select_mountable
     from splitbrain.harness.run.preparation.missed_data import find_missed_data
 
     assert plan.copy is not None
     missed = find_missed_data(plan) if can_have_more_disks(plan.copy.disks) else {}
-    mountable = select_mountable(plan.copy, missed) if missed else {}
-    if not mountable:
-        return
-    plan.found_data = plan.found_data | mountable
-    places = ", ".join(f"{service} has data in {' and '.join(folders)}" for service, folders in mountable.items())
+    return select_mountable(plan.copy, missed) if missed else {}
+
+
+def _announce_second_start(missed: Mapping[str, Sequence[str]]) -> None:
+    places = ", ".join(f"{service} has data in {' and '.join(folders)}" for service, folders in missed.items())
     _say(f"note: {places}, which its disks missed, so the copy is started again; a volume there in your file saves that time")
-    raise _DataMissed
 
 
 @contextlib.contextmanager
-def _attach_to_copy(plan: Plan, is_application: bool = False, reuse_images: bool = False) -> Iterator[None]:
-    """Start one copy, and make it the plan's during the block."""
+def _attach_to_copy(plan: Plan, is_application: bool = False, reuse_images: bool = False) -> Iterator[Plan]:
+    """Start one copy, and yield the plan that attaches to it."""
     from splitbrain.harness.clusters.docker.copies.lifecycle import CopySettings, open_copy
     from splitbrain.harness.clusters.docker.copies.user_commands import export_variables
     from splitbrain.harness.run.planning.disk_needs import build_disk_request
@@ -81,12 +83,9 @@ def _attach_to_copy(plan: Plan, is_application: bool = False, reuse_images: bool
     host = load_cluster_class(plan.cluster).copy_host
     opening = open_copy(plan.copy_source, _say, settings) if host is None else host.open_copy(plan.copy_source)
     with opening as copy, export_variables(copy.environment):
-        plan.copy = copy
-        try:
-            with contextlib.nullcontext() if is_application else _confine_clients(plan, copy):
-                yield
-        finally:
-            plan.copy = None
+        attached = replace(plan, copy=copy)
+        with contextlib.nullcontext() if is_application else _confine_clients(attached, copy):
+            yield attached
 
 
 def _confine_clients(plan: Plan, copy: Copy) -> contextlib.AbstractContextManager[None]:

@@ -58,12 +58,12 @@ def open_system(request: Request, inspect: Callable[[Plan], ProjectReport] | Non
     plan = deepcopy(request.plan)
     _check_request(plan)
     if request.is_series:  # each of the many runs would keep its copy or its data
-        plan.keep = plan.keep_data = False
-    with provide_copy(plan):
+        plan = msgspec.structs.replace(plan, keep=False, keep_data=False)
+    with provide_copy(plan) as plan:
         if inspect is not None:
             project = await_startup(plan, partial(inspect, plan), needs_system=False)
         elif request.has_containers:
-            _identify_namespace(plan)
+            plan = _identify_namespace(plan)
             project = _survey_project(plan, request.is_series)
         else:
             project = ProjectReport([], {})
@@ -116,12 +116,13 @@ def _check_schedule(plan: Plan) -> None:
         raise errors[0]
 
 
-def _identify_namespace(plan: Plan) -> None:
+def _identify_namespace(plan: Plan) -> Plan:
     if plan.namespace:
         from splitbrain.harness.clusters.kubernetes.guards import check_access
 
         namespace = check_access(plan.attach)
-        plan.api_server, plan.namespace_uid = namespace.server, namespace.uid
+        return msgspec.structs.replace(plan, api_server=namespace.server, namespace_uid=namespace.uid)
+    return plan
 
 
 def _survey_project(plan: Plan, is_series: bool) -> ProjectReport:

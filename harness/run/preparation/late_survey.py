@@ -21,8 +21,11 @@ from splitbrain.harness.store.provenance import store_plan
 from splitbrain.harness.store.resolve import get_faulted_plan
 
 
-async def decide_again(first: Decision | None, setup: Setup, cluster: Cluster, folder: Path) -> Decision:
-    """Survey the ready system, and let the run follow the new decision. Raise SplitbrainError if it must not write to the system."""
+async def decide_again(first: Decision | None, setup: Setup, cluster: Cluster, folder: Path) -> tuple[Decision, Setup]:
+    """Survey the ready system, and return the new decision and the set-up that follows it.
+
+    Raise SplitbrainError if the run must not write to the system.
+    """
     if first is None:  # no command has prepared this plan
         request = Request(deepcopy(setup.plan), is_stored=True, confirmed=setup.plan.admission.confirmed)
         first = decide(request, Facts(request.plan))
@@ -35,11 +38,10 @@ async def decide_again(first: Decision | None, setup: Setup, cluster: Cluster, f
     if decision.risk not in ("", first.risk) and not decision.request.confirmed:
         hint = "; or, ".join(filter(None, [system.way_out, CONSENT_HINT]))
         raise UsageError(f"{decision.risk}, and this was not confirmed", NOTHING_WRITTEN, hint)
-    stored = format_plan(setup.plan)
-    _follow(decision, setup)
-    if format_plan(setup.plan) != stored:  # checkers and replays read the plan from the run's folder
-        store_plan(setup.plan, folder / "plan.toml")
-    return decision
+    revised = _follow(decision, setup)
+    if format_plan(revised.plan) != format_plan(setup.plan):  # checkers and replays read the plan from the run's folder
+        store_plan(revised.plan, folder / "plan.toml")
+    return decision, revised
 
 
 def _revise(first: Decision, system: SystemReport) -> Decision:
@@ -51,19 +53,19 @@ def _revise(first: Decision, system: SystemReport) -> Decision:
     return decide(first.request, facts)
 
 
-def _follow(decision: Decision, setup: Setup) -> None:
-    """Give a run that is already set up all that depends on the survey of a named target."""
+def _follow(decision: Decision, setup: Setup) -> Setup:
+    """Return the set-up with all that depends on the survey of a named target. Its targets are given the new failover time."""
     plan, decided = setup.plan, decision.make_plan()
     if decision.system is None or not decision.system.answered:  # the limits that an earlier survey has found still hold
-        plan.admission = msgspec.structs.replace(plan.admission, hazards=decided.admission.hazards)
-        return
-    plan.admission = msgspec.structs.replace(decided.admission, warned=plan.admission.warned, untraced=plan.admission.untraced)
-    plan.concurrency = decided.concurrency
+        return setup.revise(admission=msgspec.structs.replace(plan.admission, hazards=decided.admission.hazards))
+    admission = msgspec.structs.replace(decided.admission, warned=plan.admission.warned, untraced=plan.admission.untraced)
+    setup = setup.revise(admission=admission, concurrency=decided.concurrency)
     if not decision.request.is_assessment:  # that gives each of its runs a limit
-        plan.time_limit = decided.time_limit
+        setup = setup.revise(time_limit=decided.time_limit)
     failover_s = decided.target_options.get("T")
     if failover_s is not None and failover_s != plan.target_options.get("T"):
-        plan.target_options["T"] = failover_s
+        setup = setup.revise(target_options={**plan.target_options, "T": failover_s})
         for target in (setup.target, setup.load_target):
             target.opt = {**target.opt, "T": failover_s}
     check_faults(setup)
+    return setup

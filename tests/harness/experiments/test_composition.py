@@ -48,8 +48,7 @@ def test_every_composed_schedule_can_be_run(plan, tmp_path):
     for _ in range(10):
         made, steps = compose_schedule(moves, NO_SCORES, {move.name for move in moves.moves}, rng)
         path.write_text(tomli_w.dumps({"drawn": True, "line": list(made.lines)}))
-        plan.schedule, plan.nemesis = str(path), []
-        driver = setup.schedule(setup.nodes)
+        driver = setup.revise(schedule=str(path), nemesis=[]).schedule(setup.nodes)
         assert 0 < len(driver.lines) == len(steps) and driver.loose == {step.fault for step in steps}
         assert [line.at for line in driver.lines] == [(step.at_s,) for step in steps] and steps[-1].at_s < plan.time_limit
         assert max(step.at_s + step.for_s for step in steps) > plan.time_limit - 2 * moves.failover_s

@@ -58,9 +58,9 @@ def project(tmp_path, monkeypatch):
             raise SetupError("the disk is full")
         project.started += 1
         project.survey = project.fresh_survey
-        plan.copy = Copy(str(project.started), "sb-1", "cluster.yaml") if plan.compose_files else None
+        copy = Copy(str(project.started), "sb-1", "cluster.yaml") if plan.compose_files else None
         try:
-            yield
+            yield replace(plan, copy=copy)
         finally:
             project.removed += 1
 

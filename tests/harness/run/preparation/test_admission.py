@@ -336,8 +336,11 @@ def test_table_with_yes_names_a_failed_check_and_refuses_a_silent_system(system,
     assert not system.run(*words)
 
 
-async def admit_in_runs_process(plan, answer, decision=None):
-    """Bring up a plan's attached system as its run does, and return the steps that wrote to it. Without an answer, it has no survey."""
+async def admit_in_runs_process(plan, answer, decision=None, inspect=lambda plan: None):
+    """Bring up a plan's attached system as its run does, and return the steps that wrote to it. Without an answer, it has no survey.
+
+    `inspect` gets the plan that the run goes on with.
+    """
     written = []
 
     def survey(self, site):
@@ -349,7 +352,7 @@ async def admit_in_runs_process(plan, answer, decision=None):
     orchestrator, setup = object.__new__(run_orchestrator._Orchestrator), set_up(plan)
     containers = {"n1": Container(name="db", no_restart="--rm")}
     cluster = SimpleNamespace(needs_tidying=True, nodes=[Node("n1", 0)], apart={}, read_containers=lambda: succeed_with(containers))
-    vars(orchestrator).update(plan=plan, target=setup.target, cluster=cluster, folder=None, setup=setup, decision=decision)
+    vars(orchestrator).update(view=SimpleNamespace(), target=setup.target, cluster=cluster, folder=None, setup=setup, decision=decision)
     orchestrator._run_with_deadline = run_with_deadline
     with pytest.MonkeyPatch.context() as patch, contextlib.suppress(UsageError, SetupError):
         patch.setattr(type(setup.target), "survey", Target.survey if answer is None else survey)
@@ -357,6 +360,7 @@ async def admit_in_runs_process(plan, answer, decision=None):
         patch.setattr(run_orchestrator, "await_ready", lambda *_: succeed_with(None))
         patch.setattr(run_orchestrator, "retry_hook", lambda target, hook, *_: succeed_with(written.append(hook)))
         await orchestrator._bring_target_up(["n1"])
+    inspect(orchestrator.plan)
     return written + ["tidy"] * cluster.needs_tidying
 
 
@@ -366,8 +370,9 @@ async def test_run_writes_nothing_before_its_own_check_has_passed(survey, writte
 
 
 async def test_a_late_check_tells_the_gate_of_the_data_and_keeps_what_the_containers_showed():
-    plan = Plan("postgres", "docker", compose="shop")
-    await admit_in_runs_process(plan, Survey(endangered_by={Consequence.ISOLATES_NODE: "sessions expire"}))
+    survey, plans = Survey(endangered_by={Consequence.ISOLATES_NODE: "sessions expire"}), []
+    await admit_in_runs_process(Plan("postgres", "docker", compose="shop"), survey, inspect=plans.append)
+    (plan,) = plans
     assert Consequence.ISOLATES_NODE in plan.admission.hazards.by_consequence and plan.admission.hazards.no_restart == "--rm"
 
 

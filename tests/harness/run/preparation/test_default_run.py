@@ -40,7 +40,6 @@ def project(tmp_path, monkeypatch):
     project.survey = Survey(faults=DEFAULT_FAULTS, schedule="abandoned-primary")
 
     def run_plan(plan, *_):
-        project.plan = plan
         single_run.run_plan(plan)
         return 0
 

@@ -90,7 +90,7 @@ def test_a_run_through_a_proxy_does_not_cut_it_off_where_an_isolation_loses_data
 def test_a_second_survey_that_fails_protects_the_data_even_with_yes(project):
     project.survey = "not a survey"
     setup = set_up(Plan("etcd", "docker", compose="shop", admission=Admission(confirmed=True)))
-    project.survey_late(setup)
+    setup = project.survey_late(setup)
     assert {"kill", "partition"} <= list_withheld(setup.hazards)
 
 
@@ -148,7 +148,7 @@ def test_each_later_repeat_inspects_the_system_again(project, monkeypatch):
     options = {"target": str(folder), "yes": False, "allow_commands": True, "allow_code": True}
     *_, repeat = repeat_command._prepare(folder, None, options, set(options), prepare_run, contextlib.ExitStack())
     monkeypatch.setattr(repeat_command, "run_plan", lambda plan, *_: plan.admission.inspected)
-    assert [repeat(1), repeat(2)] == [True, False]
+    assert [repeat(1, "store"), repeat(2, "store")] == [True, False]
 
 
 @pytest.mark.parametrize(("skipped_lines", "clean"), [(1, 0), (0, 1)])

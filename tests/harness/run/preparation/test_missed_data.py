@@ -1,9 +1,11 @@
 """A copy whose disks miss the data is started again, once."""
 
 import contextlib
+from copy import deepcopy
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from splitbrain import Container
 from splitbrain.harness.clusters.docker.copies import disks_folders, lifecycle
@@ -39,14 +41,15 @@ def world(tmp_path, monkeypatch):
 
 def list_starts(world):
     world.starts = []
-    with provide_copy(world.plan):
-        assert world.plan.copy
+    given = deepcopy(world.plan)
+    with provide_copy(world.plan) as world.attached:
+        assert world.attached.copy and world.plan == given
     return world.starts
 
 
 def test_only_the_first_copy_of_a_series_starts_twice(world):
     assert list_starts(world) == [{}, FOUND]
-    world.plan.reuse_images = True
+    world.plan = replace(world.attached, copy=None, reuse_images=True)
     assert list_starts(world) == [FOUND]
 
 

@@ -10,6 +10,7 @@ from copy import deepcopy
 from pathlib import Path
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -71,14 +72,13 @@ def project(tmp_path, monkeypatch):
     @contextlib.contextmanager
     def provide_copy(plan):
         register_secrets(plan.set_up.split()[1:])
-        plan.copy = Copy("1", "sb-1", "cluster.yaml") if plan.compose_files else None
-        yield
+        yield msgspec.structs.replace(plan, copy=Copy("1", "sb-1", "cluster.yaml") if plan.compose_files else None)
 
     def begin_run(run):
         assert run.setup.plan.admission.inspected != project.is_silent or not run.setup.plan.attach
         if project.is_silent:
             project.is_silent = False
-            project.survey_late(run.setup, pickle.loads(pickle.dumps(run.decision)))  # as a child gets it that is no fork
+            stop(project.survey_late(run.setup, pickle.loads(pickle.dumps(run.decision))))  # as a child gets it that is no fork
         stop(run.setup)
 
     monkeypatch.setenv("SPLITBRAIN_CACHE", str(tmp_path))
@@ -208,8 +208,7 @@ def test_a_late_survey_that_fails_keeps_the_limits_of_the_first(project, monkeyp
     monkeypatch.setattr(single_run, "complete_run", stop)
     run = prepare("run", "etcd", *PLACES["copy"], "--nemesis", "default")
     expected, project.is_silent = describe(run.setup), True
-    project.survey_late(run.setup, run.decision)
-    assert describe(run.setup) == expected
+    assert describe(project.survey_late(run.setup, run.decision)) == expected
 
 
 @pytest.mark.parametrize("place", PLACES)
