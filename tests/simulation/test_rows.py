@@ -114,7 +114,7 @@ def test_a_damaged_copy_is_replaced(assessed):
 
 def test_a_single_server_has_no_rows_for_others(assessed):
     assessment = assessed(SINGLE)
-    assert {part.failure for part in assessment.results.assessed.not_played} == {"replica-restart", "controller-kill"}
+    assert {part.failure for part in assessment.results.assessed.not_played} == {"replica-restart", "primary-freeze", "controller-kill"}
     assert list_failed(assessment) == ["power-cut"]
     for failure in assessment.rows:
         assert_row_is_true(assessment, failure)

@@ -63,6 +63,17 @@ FAILURES = (
         loses_unreplaced_by=(),
     ),
     Failure(
+        name="primary-freeze",
+        says="{primary} freezes",
+        manual="The primary is paused until another node has taken over, and then resumes. It is not played if nothing can take over.",
+        steps=lambda layout: [hit_primary(layout, ABSENCE_S, "pause")],
+        needs=(lambda layout: layout.explain_no_takeover(),),
+        copy_only="",
+        expects=Expectation.TAKEOVER,
+        loses_by=("partition",),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
         name="controller-kill",
         says="the active controller is killed",
         manual="The active controller gets SIGKILL, unless it is the primary. Only [Kafka](../systems/kafka.md#faults) names one.",

@@ -33,7 +33,8 @@ from splitbrain.targets.program import Program
 from splitbrain.targets.redis import Redis
 from tests.harness.gated_project import IN_MEMORY, NODES, imitate_project
 
-ROWS = ["replica-restart", "primary-stop", "primary-kill", "primary-isolation", "power-cut"]
+ROWS = ["replica-restart", "primary-stop", "primary-kill", "primary-isolation", "primary-freeze", "power-cut"]
+SINGLE_SERVER_ROWS = ["primary-stop", "primary-kill", "primary-isolation", "power-cut"]
 COPY, RUNNING, ALONE = ["--compose", "cluster.yaml"], ["--compose", "shop"], ["--nemesis", "assess"]
 LOSS = {"valid": False, "counts": {"lost-write": 7}, "broken": ["lost-write"], "at_end": [AtEnd("adds", 100, 7)]}
 BROKEN = {"valid": False, "counts": {"not-recovered": 1}, "broken": ["not-recovered"]}
@@ -151,7 +152,7 @@ def test_each_row_has_one_fault_and_a_load_that_counts_losses(project):
     main(["run", *COPY, "--service", "etcd,web"])
     *rows, episodes = project.setups
     faults = [[line.fault for line in setup.schedule(NODES, services={"web": True}).lines] for setup in rows]
-    assert faults == [["stop"], ["stop"], ["kill"], ["partition"], ["power"]]
+    assert faults == [["stop"], ["stop"], ["kill"], ["partition"], ["pause"], ["power"]]
     assert {(setup.plan.workload, setup.plan.load_style) for setup in rows} == {("set", "")}
     assert (episodes.plan.workload, episodes.plan.load_style) == ("register", "extended")
     assert 0 < episodes.plan.round_limit < 300
@@ -176,10 +177,11 @@ def test_only_the_episodes_are_traced_and_get_a_fresh_copy_if_that_fails(project
 def test_a_finding_hides_no_row_and_needs_no_episodes(project):
     project.outcomes = {"primary-stop": LOSS, "power-cut": LOSS}
     assert main(["run", *COPY]) == 1
-    assert (list_played(project), list_copies(project)) == (ROWS, [1] * 5)
+    assert (list_played(project), list_copies(project)) == (ROWS, [1] * len(ROWS))
     assert [(row["valid"], row["lost"]) for row in read_results()["assessment"]] == [
         (True, 0),
         (False, 7),
+        (True, 0),
         (True, 0),
         (True, 0),
         (False, 7),
@@ -206,7 +208,7 @@ def test_rows_finish_without_time_for_episodes(project, monkeypatch):
 def test_a_broken_node_gets_a_fresh_copy(project):
     project.outcomes = {"replica-restart": BROKEN, "power-cut": BROKEN}
     assert main(["run", *COPY]) == 1
-    assert (list_copies(project), project.started) == ([1, 2, 2, 2, 2], 2)
+    assert (list_copies(project), project.started) == ([1, 2, 2, 2, 2, 2], 2)
 
 
 def test_a_broken_node_ends_the_run_on_a_running_project(project):
@@ -240,7 +242,7 @@ def test_the_rows_so_far_survive_a_fresh_copy_that_fails(project):
     assert "disk is full" in read_omissions()["power-cut"]
 
 
-@pytest.mark.parametrize(("command", "copies"), [("--name=n1", [1] * 5), ("--first", [1, 1, 2, 2, 2])])
+@pytest.mark.parametrize(("command", "copies"), [("--name=n1", [1] * len(ROWS)), ("--first", [1, 1, 2, 2, 2, 2])])
 def test_a_new_primary_with_other_settings_gets_a_fresh_copy(project, command, copies):
     for node in NODES:
         project.seen[node] = replace(project.seen[node], command=("etcd", command if node == "n1" else f"--name={node}"))
@@ -253,14 +255,14 @@ def test_a_new_primary_with_other_settings_gets_a_fresh_copy(project, command, c
 def test_the_gate_holds_for_an_assessment(project, words):
     project.fresh_survey = IN_MEMORY
     main(["run", *RUNNING, *words])
-    assert set(list_played(project)) - {"default"} == {"primary-isolation"}
+    assert set(list_played(project)) - {"default"} == {"primary-isolation", "primary-freeze"}
     assert "only in memory" in read_omissions()["primary-kill"]
 
 
 def test_data_that_arrives_between_rows_is_protected(project):
     project.surveys_after = {"replica-restart": IN_MEMORY}
     main(["run", *RUNNING, *ALONE])
-    assert list_played(project) == ["replica-restart", "primary-isolation"]
+    assert list_played(project) == ["replica-restart", "primary-isolation", "primary-freeze"]
 
 
 def test_a_risk_that_appears_between_rows_needs_consent(project):
@@ -309,7 +311,7 @@ def test_a_store_with_default_persistence_is_no_cache(project, with_cache):
 
 def test_each_service_gets_its_rows_and_its_options(project, with_cache):
     main(["run", *COPY, "-o", "wait=1"])
-    assert list_played(project) == [*ROWS, *ROWS[1:], "default"]
+    assert list_played(project) == [*ROWS, *SINGLE_SERVER_ROWS, "default"]
     assert {(setup.plan.target, "wait" in setup.plan.target_options) for setup in project.setups} == {("etcd", False), ("redis", True)}
 
 
@@ -446,7 +448,7 @@ def test_a_server_that_answers_late_is_not_taken_for_three(project, monkeypatch)
     del project.seen["n2"], project.seen["n3"], project.nodes[1:]
     monkeypatch.setattr(Etcd, "survey", refuse)
     main(["run", "etcd", *COPY, *ALONE])
-    assert (list_played(project), read_results()["assessed"]["services"][0]["nodes"]) == (ROWS[1:], 1)
+    assert (list_played(project), read_results()["assessed"]["services"][0]["nodes"]) == (SINGLE_SERVER_ROWS, 1)
 
 
 @pytest.mark.parametrize(("program", "code"), [("gunicorn", 1), ("clickhouse-server", 0)])
@@ -476,7 +478,7 @@ def test_a_broken_neighbour_ends_the_run_on_a_running_project(project):
 def test_a_loss_that_may_include_the_set_up_gets_a_fresh_copy(project):
     project.outcomes = {"primary-kill": LOSS}
     main(["run", *COPY, "--set-up", "true"])
-    assert list_copies(project) == [1, 1, 1, 2, 2]
+    assert list_copies(project) == [1, 1, 1, 2, 2, 2]
 
 
 def test_a_service_that_the_rows_of_another_have_harmed_gets_a_fresh_copy(project, with_cache, monkeypatch):
@@ -485,7 +487,7 @@ def test_a_service_that_the_rows_of_another_have_harmed_gets_a_fresh_copy(projec
 
     monkeypatch.setattr(Redis, "survey", survey)
     assert main(["run", *COPY, *ALONE]) == 0
-    assert list_copies(project) == [1] * 5 + [2] * 4
+    assert list_copies(project) == [1] * len(ROWS) + [2] * len(SINGLE_SERVER_ROWS)
 
 
 def test_the_services_share_the_time_for_episodes(project, with_cache):
