@@ -93,7 +93,11 @@ def test_only_a_freeze_exposes_a_store_without_fencing(assessed):
 
 @pytest.mark.parametrize(
     ("failure", "actions"),
-    [("primary-kill", ["Set waits_for_replicas"]), ("primary-isolation", ["Set waits_for_replicas"]), ("power-cut", ["Set syncs"])],
+    [
+        ("primary-kill", ["Set waits_for_replicas"]),
+        ("primary-isolation", ["Set waits_for_replicas"]),
+        ("power-cut", ["Set waits_for_replicas", "Set syncs"]),  # another node returns as the primary, so neither alone would do
+    ],
 )
 def test_the_fix_is_the_setting_that_lost_the_writes(assessed, failure, actions):
     assert [fix.action for fix in assessed(CARELESS).get_part(failure).results.fixes] == actions

@@ -166,7 +166,10 @@ def _adds_to(match: Match, better: Sequence[Match]) -> bool:
     """
     if match.mechanism == "lone-copy":  # it never acts alone, but always with a failover or a power cut
         return bool(match.explained)
-    rivals = [other for other in better if _get_cause(other) not in (_get_cause(match), "lone-copy")]
+    allies = {_get_cause(match), "lone-copy"}
+    if _get_cause(match) == "crash":  # it shares writes with a failover only if all nodes were down, and then no replica would keep them
+        allies.add("failover")
+    rivals = [other for other in better if _get_cause(other) not in allies]
     return bool(match.explained.difference(*(other.explained for other in rivals)))
 
 
