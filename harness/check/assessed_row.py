@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from splitbrain.harness.check.losses.write_account import may_hide_loss
 from splitbrain.harness.core.durations import format_upper_bound
 from splitbrain.harness.core.fault_costs import FaultCost
+from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import CUT_SHORT, OTHER_REASON, Reason
 from splitbrain.harness.store.accepted_rows import LOST_WRITE, name_finding
 from splitbrain.harness.store.assessed_rows import AssessedRow, RowFinding
@@ -26,6 +27,8 @@ def judge_row(part: Part, results: Results, is_cache: bool, accepted: Mapping[st
     row = AssessedRow(part.service, part.failure, results.valid is True, says=part.says, part=part.folder)
     _add_loss(row, results)
     _add_downtime(row, results)
+    if part.steps:
+        _add_other_steps(row, results)
     if results.valid is False:
         row.findings = list(_list_findings(part, results))
         for finding in row.findings:
@@ -40,10 +43,21 @@ def judge_row(part: Part, results: Results, is_cache: bool, accepted: Mapping[st
     elif results.valid is not True:
         row.valid = "unknown"
         row.reasons = results.list_reasons() or [Reason(OTHER_REASON, "no checker reached a verdict")]
-    if part.unhealthy and row.valid is not False:
-        row.valid, row.recovered_s = "unknown", None
-        row.reasons = [*row.reasons, Reason(UNHEALTHY, part.unhealthy)]
+    if part.unhealthy:
+        row.recovered_s = None
+    if row.valid is not False and (doubts := list(_list_row_doubts(part, results))):
+        row.valid, row.reasons = "unknown", [*row.reasons, *doubts]
     return row
+
+
+def _list_row_doubts(part: Part, results: Results) -> Iterator[Reason]:
+    """Yield what denies a row its VALID, although its run could not know of it."""
+    if part.unhealthy:
+        yield Reason(UNHEALTHY, part.unhealthy)
+    for fault, wanted in Counter(part.steps).items():  # a run is content once any of its faults has had an effect
+        exercised = results.coverage.get("faults", {}).get(fault, {}).get("exercised", 0)
+        if exercised < wanted:
+            yield Reason(NOT_TESTED, f"only {exercised} of its {format_count(wanted, 'step')} with the fault {fault} had an effect")
 
 
 def find_main_cost(results: Results) -> FaultCost | None:
@@ -88,12 +102,27 @@ def _add_downtime(row: AssessedRow, results: Results) -> None:
         return
     # Starting the nodes is a part of the recovery, and some may serve long before the last one has started.
     row.fault_s = round(cost.healing_s - cost.from_s, 3)
-    if cost.rejoined_s is not None and NOT_RECOVERED not in results.broken:
-        row.recovered_s = round(cost.to_s + cost.rejoined_s - cost.healing_s, 3)
+    row.recovered_s = _measure_recovery(cost, results)
     if outage is not None and outage.down_s and outage.ended:
         margin_s = min(outage.precision_s, row.fault_s / 2)  # a short absence may be within the precision
         began_before_heal = outage.from_s + margin_s < cost.healing_s  # otherwise the node's return may have caused it
         row.down_until_healed = began_before_heal and outage.to_s >= cost.healing_s
+
+
+def _measure_recovery(cost: FaultCost, results: Results) -> float | None:
+    """Return the seconds from the end of a fault until all nodes were ready, or None if that was not observed."""
+    if cost.to_s is None or cost.healing_s is None or cost.rejoined_s is None or NOT_RECOVERED in results.broken:
+        return None
+    return round(cost.to_s + cost.rejoined_s - cost.healing_s, 3)
+
+
+def _add_other_steps(row: AssessedRow, results: Results) -> None:
+    """Give a row with several steps the last takeover and the longest recovery of any, not only those of the longest outage."""
+    costs = [cost for cost in results.availability if cost.ops]
+    if successors := [cost.new_primary for cost in costs if cost.new_primary]:
+        row.new_primary = results.names.get(successors[-1], successors[-1])
+    recoveries = [_measure_recovery(cost, results) for cost in costs]
+    row.recovered_s = max((seconds for seconds in recoveries if seconds is not None), default=None)
 
 
 def _list_findings(part: Part, results: Results) -> Iterator[RowFinding]:

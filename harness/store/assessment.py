@@ -50,6 +50,7 @@ class Part(msgspec.Struct, omit_defaults=True):
     not_played    why it was not played, or why its run has no verdict
     is_missing    it applies to the system and was allowed, but has no verdict; the assessment then cannot be valid
     unhealthy     what was still wrong with the system after its run; its row then cannot be valid
+    steps         the fault of each step, if the failure has several
     """
 
     service: str
@@ -59,6 +60,7 @@ class Part(msgspec.Struct, omit_defaults=True):
     not_played: str = ""
     is_missing: bool = False
     unhealthy: str = ""
+    steps: list[str] = []
 
 
 class Acceptance(msgspec.Struct, omit_defaults=True):

@@ -150,11 +150,14 @@ class Assessment:
         if omission := explain_omission(failure, setup):  # a running system may have got data meanwhile
             part.not_played, part.is_missing = omission, False
             return
+        design = setup.design_failure()
+        if len(design.lines) > 1:
+            part.steps = [line["fault"] for line in design.lines]
         primaries = list_fixed_primaries(service)
         results = self._run_part(part, setup, decision, quiet=True)
         if results is None:
             return
-        if omission := explain_late_omission(setup.design_failure(), results):
+        if omission := explain_late_omission(design, results):
             self._drop_run(part, omission)
             return
         self._unfit = _find_damage(results, setup)
