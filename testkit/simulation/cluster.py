@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import shutil
 import tempfile
 from collections.abc import AsyncIterator, Iterator, Mapping
 from datetime import UTC, datetime
@@ -30,6 +31,7 @@ from testkit.simulation.world import World, load_world, open_world, save_world
 
 CLUSTER = f"{__name__}:SimulatedCluster"
 STORE_KEY, PROJECT = "x-store", "simulation"
+WORLD_FILE = "world"
 RETRY_S = 1.0  # how often a stuck node logs its line
 
 
@@ -55,19 +57,19 @@ class Project:
 
 
 class Copies:
-    """A copy is a new world, and its `file` holds that."""
+    """A copy is a new world, which is stored beside the copy's Compose file."""
 
     @contextlib.contextmanager
     def open_copy(self, source: CopySource) -> Iterator[Copy]:
         store = msgspec.convert(msgspec.json.decode(Path(source.files[0]).read_bytes())[STORE_KEY], Store)
         with tempfile.TemporaryDirectory(prefix="simulation-") as folder:
-            file = Path(folder, "world")
-            save_world(World(store), file)
+            file = Path(shutil.copy(source.files[0], folder))
+            save_world(World(store), file.with_name(WORLD_FILE))
             yield Copy(Path(folder).name, PROJECT, str(file), host=CLUSTER)
 
     @contextlib.asynccontextmanager
     async def open_project(self, copy: Copy) -> AsyncIterator[Project]:
-        with open_world(Path(copy.file)) as world:
+        with open_world(Path(copy.file).with_name(WORLD_FILE)) as world:
             yield Project(world)
 
 
@@ -78,14 +80,14 @@ class SimulatedCluster(ClusterDefaults):
 
     def __init__(self, spec: ClusterSpec) -> None:
         assert spec.attach.copy is not None, "the simulated cluster needs --compose FILE"
-        self._spec, self._file = spec, Path(spec.attach.copy.file)
+        self._spec, self._file = spec, Path(spec.attach.copy.file).with_name(WORLD_FILE)
         self._origin_ns = clock.monotonic_ns()  # no virtual time has passed since the run's first event
         self.options, self.run_id = spec.options, spec.run_id
         self.world = load_world(self._file)
         self.world.begin_run()
         self.plane = SimulatedFaults(self.world)
-        project = Project(self.world)
-        self.nodes, self.apart = assign_instances(spec.target, project.nodes, project.seen)
+        self._project = Project(self.world)
+        self.nodes, self.apart = assign_instances(spec.target, self._project.nodes, self._project.seen)
         self._tasks: list[asyncio.Task[None]] = []
 
     @classmethod
@@ -104,7 +106,7 @@ class SimulatedCluster(ClusterDefaults):
         return Status(running=not self.world.conditions.has(DOWN, node))
 
     async def read_containers(self) -> Mapping[str, Container]:
-        return Project(self.world).seen
+        return self._project.seen
 
     def describe(self) -> Mapping[str, Any]:
         return {"cluster": self.name, "mode": "simulated", "endpoints": {}, "networks": []}

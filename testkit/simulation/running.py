@@ -50,12 +50,17 @@ class Run(NamedTuple):
         return Run(self.folder / part, self.results.parts[part], self.results.parts[part].exit_code)
 
 
+def write_system(folder: Path, store: Store) -> list[str]:
+    """Describe the store in a Compose file in this folder. Return the words that select it, for `run` or `search`."""
+    folder.mkdir(parents=True, exist_ok=True)
+    compose_file = folder / "compose.yaml"
+    compose_file.write_bytes(msgspec.json.encode({"services": {}, STORE_KEY: store}))
+    return [TARGET, "--compose", str(compose_file), "--cluster", CLUSTER]
+
+
 def run(folder: Path, store: Store, *words: str, seed: int = 1) -> Run:
     """Run the command with these further words. All its files go into `folder`."""
-    folder.mkdir(parents=True, exist_ok=True)
-    compose_file, runs = folder / "compose.yaml", folder / "store"
-    compose_file.write_bytes(msgspec.json.encode({"services": {}, STORE_KEY: store}))
-    system = [TARGET, "--compose", str(compose_file), "--cluster", CLUSTER]
+    system, runs = write_system(folder, store), folder / "store"
     options = ["--rate", str(RATE), "--seed", str(seed), "--store", str(runs), "--no-html"]
     for module in RUN_MODULES:  # otherwise each run's process loads them anew
         importlib.import_module(module)

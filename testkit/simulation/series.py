@@ -1,0 +1,45 @@
+"""Runs `search` and `shrink` on a simulated store. Their runs are in virtual time, but the limit that `--for` gives them is not."""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import json
+import multiprocessing
+from collections.abc import Sequence
+from concurrent.futures import ProcessPoolExecutor
+from typing import NamedTuple
+
+from splitbrain.harness.cli.main import main
+from splitbrain.harness.core.util import clock
+from splitbrain.harness.experiments.batch import ChildResult, use_runner
+from testkit.simulation.clock import VirtualClock
+
+
+class Finished(NamedTuple):
+    """A command that has ended."""
+
+    exit_code: int
+    stdout: str
+    stderr: str
+
+
+def call(*words: object) -> Finished:
+    """Execute any command of Splitbrain in this process, in virtual time."""
+    stdout_bytes, stderr = io.BytesIO(), io.StringIO()
+    stdout = io.TextIOWrapper(stdout_bytes, encoding="utf-8", write_through=True)  # --json writes bytes
+    with clock.use(VirtualClock()), contextlib.redirect_stdout(stdout), contextlib.redirect_stderr(stderr):
+        exit_code = main([str(word) for word in words])
+    return Finished(exit_code, stdout_bytes.getvalue().decode(), stderr.getvalue())
+
+
+def run_series(*words: object, jobs: int = 1) -> Finished:
+    """Execute a command that makes many runs. Each job keeps one process for all its runs, since starting one takes longer than a run."""
+    with ProcessPoolExecutor(jobs, multiprocessing.get_context("spawn")) as pool:
+
+        def run_child(arguments: Sequence[str], limit_s: float) -> ChildResult:
+            run = pool.submit(call, "run", *arguments, "--quiet", "--json").result(limit_s)
+            return ChildResult(run.exit_code, json.loads(run.stdout or "{}"), run.stderr)
+
+        with use_runner(run_child):
+            return call(*words, "--jobs", jobs)
