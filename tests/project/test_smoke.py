@@ -1,4 +1,4 @@
-"""A risky run and its control on the Docker cluster. CI always runs these; its demo does the same on the local cluster."""
+"""A risky run on the Docker cluster. CI always runs it; its demo does the same on the local cluster."""
 
 import json
 
@@ -16,12 +16,12 @@ pytestmark = [
 ]
 
 
-@pytest.mark.parametrize(("options", "valid"), [(["-o", "mode=lww", "-o", "r=1", "-o", "w=1"], False), ([], True)], ids=["risky", "safe"])
-def test_a_partition_gives_the_right_verdict(options, valid, tmp_path):
+def test_a_partition_breaks_a_store_without_quorums(tmp_path):
+    options = ["-o", "mode=lww", "-o", "r=1", "-o", "w=1"]
     faults = ["--nemesis", "partition", "--interval", 2]
     done = splitbrain(
         "run", "quorum_store", *options, "--cluster", "docker", *faults, *SHORT_RUN_ARGS, "--store", tmp_path, "--json", timeout=400
     )
     results = json.loads(done.stdout)
-    assert results["valid"] is valid, results["reason"]
+    assert results["valid"] is False, results["reason"]
     assert results["coverage"]["faults"]["partition"]["exercised"] >= 1

@@ -25,7 +25,10 @@ from splitbrain.harness.store.plan import Plan, read_plan
 from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.nemeses.schedule.schedule_file import ScheduleContext, read_schedule
 from testkit.harness.stored_runs import S, write_stored_run
-from tests.harness.runs import find_only_run, splitbrain
+from testkit.simulation.running import write_system
+from testkit.simulation.series import run_series
+from testkit.simulation.stores import Store
+from tests.harness.runs import find_only_run
 
 NODES = ["n1", "n2", "n3"]
 PARTITION = {
@@ -222,33 +225,19 @@ def test_corpus_resumes_from_its_file_and_prefers_rare_features(tmp_path):
     assert 0.1 < book.novelty_rate < 0.3
 
 
-@pytest.mark.cluster
-@pytest.mark.timing
 @pytest.mark.smoke
 @pytest.mark.slow
-def test_a_search_finds_shrinks_and_continues(tmp_path):
-    lax = [
-        "quorum_store",
-        "--workload",
-        "register",
-        "-o",
-        "mode=lww",
-        "-o",
-        "r=1",
-        "-o",
-        "w=1",
-        "--nemesis",
-        "partition",
-        "--time-limit",
-        2,
-    ]
-    done = splitbrain("search", *lax, "--for", "8s", "--jobs", 2, "--store", tmp_path)
-    assert done.returncode == 1 and "nonlinearizable in" in done.stdout, done.stdout + done.stderr
-    rows = (tmp_path / "search-quorum_store" / "runs.jsonl").read_text().count("\n")
-    assert rows >= 2 and find_only_run(tmp_path).name == "search-quorum_store"
-    (kept,) = (tmp_path / "search-quorum_store" / "runs").glob("2*")
+@pytest.mark.timing
+def test_a_search_finds_a_loss_and_continues(tmp_path):
+    system, store = write_system(tmp_path, Store(waits_for_replicas=False, steps_down=False)), tmp_path / "store"
+    search = ["search", *system, "--nemesis", "partition", "--time-limit", 8, "--name", "lossy", "--store", store]
+    done = run_series(*search, "--rate", 20, "--for", "3s", jobs=2)
+    assert done.exit_code == 1 and "lost-write in" in done.stdout, done
+    rows = (store / "search-lossy" / "runs.jsonl").read_text().count("\n")
+    assert rows >= 2 and find_only_run(store).name == "search-lossy"
+    (kept,) = (store / "search-lossy" / "runs").glob("2*")
     assert (kept / "report.md").is_file() and not (kept / "report.html").exists()
-    again = splitbrain("search", *lax, "--for", "1s", "--no-shrink", "--store", tmp_path)
+    again = run_series(*search, "--rate", 20, "--for", "1s", "--no-shrink")
     assert f"resuming after {rows} runs" in again.stdout
-    other = splitbrain("search", *lax, "--nodes", 5, "--store", tmp_path)
-    assert other.returncode == 254 and "holds a search with different settings: nodes is 3" in other.stderr
+    other = run_series(*search, "--rate", 30)
+    assert other.exit_code == 254 and "holds a search with different settings: rate is 20" in other.stderr

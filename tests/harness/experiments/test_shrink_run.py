@@ -1,7 +1,9 @@
-"""Shrinking a run: the sequential test, the reductions, and a real run that is shrunk."""
+"""Shrinking a run: the sequential test, the reductions, and a simulated run that is shrunk."""
 
+import json
 import math
 import random
+import re
 
 import pytest
 
@@ -21,7 +23,10 @@ from splitbrain.harness.experiments.repeats import MAX_RUNS, Rate, decide_reprod
 from splitbrain.harness.experiments.shrink_run import Attempt, RunShrinker
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.toml_file import load_toml
-from tests.harness.runs import find_only_run, splitbrain
+from testkit.simulation.running import play
+from testkit.simulation.series import call, run_series
+from testkit.simulation.stores import FAILOVER_S, Store
+from tests.harness.runs import splitbrain
 
 PARTITION = {"at": "1902ms", "fault": "partition", "target": ["n1"], "shape": "custom", "for": "2364ms"}
 PARTITION["pairs"] = [["n1", "n2"], ["n1", "n3"], ["n2", "n1"], ["n3", "n1"]]
@@ -83,35 +88,24 @@ def test_reductions_that_passed_by_luck_are_undone(tmp_path, until, faults, rate
     assert said[-1].startswith("reverted (now 0 of 5): ") if until else shrinking.is_out_of_time
 
 
-@pytest.mark.cluster
-@pytest.mark.timing
 @pytest.mark.slow
 def test_a_run_is_shrunk_and_its_result_repeats_it(tmp_path):
-    lax = [
-        "-o",
-        "mode=lww",
-        "-o",
-        "r=1",
-        "-o",
-        "w=1",
-        "--healthy",
-        1,
-        "--time-limit",
-        4,
-        "--seed",
-        11,
-        "--nemesis",
-        "partition",
-        "--interval",
-        1,
+    """Only the partition loses writes, and only while it lasts longer than an election."""
+    lines = [
+        {"at": "1s", "fault": "partition", "target": "primary", "for": "3s"},
+        {"at": "7s", "fault": "pause", "target": "n3", "for": "1s"},
     ]
-    assert splitbrain("run", "quorum_store", *lax, "--store", tmp_path, "--quiet").returncode == 1
-    folder = find_only_run(tmp_path)
-    done = splitbrain("shrink", "--for", "100s", "--jobs", 2, "--store", tmp_path, timeout=250)
-    assert done.returncode == 0 and "replay  splitbrain run" in done.stdout, done.stdout + done.stderr
-    before, after = (len(load_toml(path).get("line", [])) for path in (folder / "schedule.toml", folder / "shrunk" / "schedule.toml"))
-    assert after < before
-    assert [path for path in tmp_path.iterdir() if path.name.startswith("shrink-")] == []
+    lossy = Store(waits_for_replicas=False, steps_down=False)
+    original, store = play(tmp_path, lossy, lines, 10, "--healthy", "1", "--rate", "20"), tmp_path / "store"
+    assert original.exit_code == 1
+    done = run_series("shrink", "--for", "9m", "--store", store)
+    assert done.exit_code == 0, done
+    (line,) = load_toml(original.folder / "shrunk" / "schedule.toml")["line"]
+    assert line["fault"] == "partition" and parse_schedule_time(line["for"]) > FAILOVER_S
+    assert not list(store.glob("shrink-*"))
+    (replay,) = re.findall(r"^replay  splitbrain (.+)", done.stdout, re.MULTILINE)
+    again = call(*replay.split(), "--store", store, "--no-html", "--json")
+    assert (again.exit_code, json.loads(again.stdout)["broken"]) == (1, ["lost-write"])
 
 
 def test_shrinking_without_a_stored_run_is_refused(tmp_path):

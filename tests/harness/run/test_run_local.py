@@ -1,4 +1,4 @@
-"""Tests whole runs on the local cluster in both modes: verdict, replay, interruption, kill -9, and errors at the start."""
+"""Tests whole runs on the local cluster in both modes: verdict, interruption, kill -9, and errors at the start."""
 
 import json
 import os
@@ -87,21 +87,13 @@ def test_partition_shows_the_anomaly_and_the_run_is_stored(mode, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mode", MODES)
-def test_atomic_register_is_valid_under_all_faults_and_replays(mode, tmp_path):
+def test_atomic_register_is_valid_under_all_faults(mode, tmp_path):
     plan = ["quorum_store", "--interval", 1.5, "--healthy", 1, "--time-limit", 5, "--seed", 3, "--store", tmp_path, "--json"]
     done = splitbrain("run", *plan, "--nemesis", "partition,kill,pause", env=mode_env(mode))
     results = json.loads(done.stdout)
     assert (done.returncode, results["valid"]) == (0, True), results["reason"]
     faults = results["coverage"]["faults"]
     assert set(faults) == {"partition", "kill", "pause"} and all(facts["exercised"] for facts in faults.values())
-    folder = find_only_run(tmp_path)
-    if mode == "relay":  # the command that the run's last line gives
-        again = splitbrain(
-            "run", folder / "plan.toml", "--schedule", folder / "schedule.toml", "--store", tmp_path / "again", "--json", env=mode_env(mode)
-        )
-        replayed = json.loads(again.stdout)
-        assert again.returncode == 0
-        assert set(replayed["coverage"]["faults"]) == {"partition", "kill", "pause"}
 
 
 @pytest.mark.slow

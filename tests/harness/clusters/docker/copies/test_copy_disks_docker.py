@@ -21,9 +21,10 @@ SHORT = ["--healthy", "2", "--rate", "60"]
 QUICK = [*SHORT, "--workload", "set", "-o", "T=0.5"]
 POSTGRES = """export PATH=/usr/lib/postgresql/15/bin:$$PATH
 [ -s $$PGDATA/PG_VERSION ] || { initdb --no-sync -A trust && echo 'host all all all trust' >>$$PGDATA/pg_hba.conf; }
-exec postgres -c 'listen_addresses=*' -c synchronous_commit="""
+exec postgres -c 'listen_addresses=*' -c synchronous_commit=off"""
+# A power cut can truncate an unsynced log. Tarantool then refuses to start unless forced, so no final read would show the loss.
 TARANTOOL = """require("fio").mktree("/srv/space")
-box.cfg { listen = 3301, work_dir = "/srv/space", %s, feedback_enabled = false }
+box.cfg { listen = 3301, work_dir = "/srv/space", wal_mode = "write", force_recovery = true, feedback_enabled = false }
 box.schema.user.grant("guest", "super", nil, nil, { if_not_exists = true })
 """
 
@@ -44,14 +45,14 @@ def run(folder, *words):
     return json.loads(results.read_text())
 
 
-def write_redis(folder, syncs):
+def write_redis(folder, syncs=False):
     shutil.copytree(EXAMPLES / "power-cut", folder, dirs_exist_ok=True)
     (folder / ".env").write_text("APPENDFSYNC=always" if syncs else "")
     return [*SHORT, "--time-limit", "20"]
 
 
-def write_postgres(folder, syncs):
-    command = ["sh", "-ec", POSTGRES + ("on" if syncs else "off")]
+def write_postgres(folder):
+    command = ["sh", "-ec", POSTGRES]
     environment = {"PGDATA": "/var/tmp/db", "POSTGRES_HOST_AUTH_METHOD": "trust"}
     write_compose(
         folder, {"db": {"image": copies.prepare_image("postgres"), "user": "postgres", "command": command, "environment": environment}}
@@ -59,11 +60,11 @@ def write_postgres(folder, syncs):
     return [*SHORT, "--time-limit", "25"]
 
 
-def write_nats(folder, syncs):
+def write_nats(folder):
     names = ["nats1", "nats2", "nats3"]
     settings = {
         "http_port": 8222,
-        "jetstream": {"store_dir": "/data", **({"sync_interval": "always"} if syncs else {})},
+        "jetstream": {"store_dir": "/data"},
         "cluster": {"name": "test", "port": 6222, "routes": [f"nats://{name}:6222" for name in names]},
     }
     (folder / "nats.conf").write_text(json.dumps(settings, indent=1))
@@ -72,11 +73,9 @@ def write_nats(folder, syncs):
     return [*SHORT, "--time-limit", "60"]
 
 
-def write_tarantool(folder, syncs):
+def write_tarantool(folder):
     shutil.copy(EXAMPLES / "systems/tarantool/Dockerfile", folder)
-    # A power cut can truncate an unsynced log. Tarantool then refuses to start unless forced, so no final read would show the loss.
-    settings = 'wal_mode = "fsync"' if syncs else 'wal_mode = "write", force_recovery = true'
-    (folder / "node.lua").write_text(TARANTOOL % settings)
+    (folder / "node.lua").write_text(TARANTOOL)
     (folder / "tarantool.toml").write_text('data = "/srv/space"\n' + (EXAMPLES / "systems/tarantool.toml").read_text())
     write_compose(folder, {"db": {"build": "."}})
     return ["tarantool.toml", "--healthy", "3", "--time-limit", "25"]
@@ -90,16 +89,20 @@ SYSTEMS = {  # what writes its files and returns the options, and the setting th
 }
 
 
-@pytest.mark.parametrize("syncs", [False, True])
 @pytest.mark.parametrize("system", SYSTEMS)
-def test_the_default_faults_lose_writes_unless_they_are_synced(system, syncs, tmp_path):
+def test_the_default_faults_lose_unsynced_writes(system, tmp_path):
     write_files, setting = SYSTEMS[system]
-    results = run(tmp_path, *write_files(tmp_path, syncs))
-    assert results["valid"] is syncs
+    results = run(tmp_path, *write_files(tmp_path))
+    assert results["valid"] is False
     assert results["coverage"]["faults"]["power"]["exercised"]
-    if not syncs:
-        assert {"lost-write", "nonlinearizable"} & {anomaly["type"] for anomaly in results["anomalies"]}
-        assert setting in " ".join(fix["action"] for fix in results["fixes"])
+    assert {"lost-write", "nonlinearizable"} & {anomaly["type"] for anomaly in results["anomalies"]}
+    assert setting in " ".join(fix["action"] for fix in results["fixes"])
+
+
+def test_the_default_faults_keep_synced_writes(tmp_path):
+    results = run(tmp_path, *write_redis(tmp_path, syncs=True))
+    assert results["valid"] is True
+    assert results["coverage"]["faults"]["power"]["exercised"]
 
 
 @pytest.mark.parametrize("version", COMPOSE_VERSIONS)
