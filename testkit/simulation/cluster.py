@@ -86,8 +86,8 @@ class SimulatedCluster(ClusterDefaults):
         self.world = load_world(self._file)
         self.world.begin_run()
         self.plane = SimulatedFaults(self.world)
-        self._project = Project(self.world)
-        self.nodes, self.apart = assign_instances(spec.target, self._project.nodes, self._project.seen)
+        project = Project(self.world)
+        self.nodes, self.apart = assign_instances(spec.target, project.nodes, project.seen)
         self._tasks: list[asyncio.Task[None]] = []
 
     @classmethod
@@ -106,7 +106,7 @@ class SimulatedCluster(ClusterDefaults):
         return Status(running=not self.world.conditions.has(DOWN, node))
 
     async def read_containers(self) -> Mapping[str, Container]:
-        return self._project.seen
+        return Project(self.world).seen
 
     def describe(self) -> Mapping[str, Any]:
         return {"cluster": self.name, "mode": "simulated", "endpoints": {}, "networks": []}

@@ -9,12 +9,15 @@ from math import inf
 from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS
 from splitbrain.harness.check.timeline.primary_terms import TERM_BEGAN
 from splitbrain.harness.core.fault_costs import FaultCost, Outage
+from splitbrain.harness.core.verdict import Loss
 from splitbrain.harness.run.watchers.primary_watcher import PRIMARIES_EVERY_S
 from splitbrain.harness.store.events import read_events
 from testkit.simulation.running import Run
-from testkit.simulation.truth import Period, Truth
+from testkit.simulation.target import UNSYNCED
+from testkit.simulation.truth import LostWrite, Period, Truth
 
 ROUNDING_S = 0.011  # results give some times in hundredths of a second
+TENTHS_S = 0.1  # and the beginning and the end of several primaries in tenths
 POLL_S = PRIMARIES_EVERY_S + ROUNDING_S  # a run learns of a change of roles only with its next poll
 # Clients see an outage late, since they send a request only now and then. If all hang on a paused node, that lasts until they time out.
 SURELY_SEEN_S = MIN_OUTAGE_NS / 1e9 + 2.0
@@ -22,7 +25,18 @@ SURELY_SEEN_S = MIN_OUTAGE_NS / 1e9 + 2.0
 
 def list_mismatches(run: Run) -> list[str]:
     """Return all that a run's results get wrong."""
-    comparisons = (compare_verdict, compare_losses, compare_blame, compare_downtime, compare_terms, compare_failovers, compare_rivals)
+    comparisons = (
+        compare_verdict,
+        compare_losses,
+        compare_blame,
+        compare_moments,
+        compare_fixes,
+        compare_downtime,
+        compare_rejoins,
+        compare_terms,
+        compare_failovers,
+        compare_rivals,
+    )
     truth = run.truth
     return [mismatch for compare in comparisons for mismatch in compare(run, truth)]
 
@@ -53,13 +67,43 @@ def compare_blame(run: Run, truth: Truth) -> Iterator[str]:
         if certain > at_most or possible < at_least:
             yield f"{cost.fault} is blamed for {certain} to {possible} lost writes, and truly destroyed {at_least} to {at_most}"
     for loss in (loss for account in run.results.at_end for loss in account.lost):
-        first_s, last_s = loss.acknowledged_s
-        if loss.between_s[1] + ROUNDING_S < last_s:
-            yield f"writes that were acknowledged until {last_s} s are said to be missing at {loss.between_s[1]} s"
-        writes = [write for write in truth.lost if first_s - ROUNDING_S <= write.acknowledged_s <= last_s + ROUNDING_S]
-        causes = {fault for write in writes for fault in write.faults}
+        causes = {fault for write in _select_writes(truth, loss) for fault in write.faults}
         if loss.candidates is not None and causes.isdisjoint(loss.candidates):
-            yield f"the loss from {first_s} s has the candidates {loss.candidates}, and truly the causes {sorted(causes)}"
+            yield f"the loss from {loss.acknowledged_s[0]} s has the candidates {loss.candidates}, and truly the causes {sorted(causes)}"
+
+
+def compare_moments(run: Run, truth: Truth) -> Iterator[str]:
+    """Writes are said to have disappeared neither before they were acknowledged, nor after they were gone."""
+    for loss in (loss for account in run.results.at_end for loss in account.lost):
+        writes, (earliest_s, latest_s) = _select_writes(truth, loss), loss.between_s
+        if len(writes) < loss.count:
+            yield f"{loss.count} lost writes are said to be acknowledged within {loss.acknowledged_s}, and truly {len(writes)} were"
+        elif latest_s + ROUNDING_S < loss.acknowledged_s[1]:
+            yield f"writes that were acknowledged until {loss.acknowledged_s[1]} s are said to be missing at {latest_s} s"
+        elif earliest_s - ROUNDING_S > (gone_s := max(write.gone_s for write in writes)):
+            yield f"writes that were gone at {gone_s:.3f} s are said to have disappeared after {earliest_s} s"
+
+
+def _select_writes(truth: Truth, loss: Loss) -> list[LostWrite]:
+    first_s, last_s = loss.acknowledged_s
+    return [write for write in truth.lost if first_s - ROUNDING_S <= write.acknowledged_s <= last_s + ROUNDING_S]
+
+
+def compare_fixes(run: Run, truth: Truth) -> Iterator[str]:
+    """Syncing is named as a fix only if a power cut has destroyed a lost write."""
+    if any(fix.action == UNSYNCED.action for fix in run.results.fixes) and not any(write.was_unsynced for write in truth.lost):
+        yield "syncing is named as a fix, although no lost write was unsynced in a power cut"
+
+
+def compare_rejoins(run: Run, truth: Truth) -> Iterator[str]:
+    """No node is said to have rejoined while it was still absent."""
+    for cost in run.results.availability:
+        if cost.rejoined_s is None or cost.to_s is None:
+            continue
+        rejoined_s = cost.to_s + cost.rejoined_s
+        absences = [absence for absence in truth.absences if cost.from_s - ROUNDING_S <= absence.from_s < cost.to_s]
+        if late := [absence.node for absence in absences if _get_end(absence) > rejoined_s + ROUNDING_S]:
+            yield f"{cost.fault}: all are said to have rejoined at {rejoined_s:.3f} s, when {late} did not answer"
 
 
 def compare_downtime(run: Run, truth: Truth) -> Iterator[str]:
@@ -112,10 +156,10 @@ def compare_failovers(run: Run, truth: Truth) -> Iterator[str]:
     """The node that is said to have taken over did so, and a takeover from a primary that a fault has hit is reported."""
     for cost in run.results.availability:
         if cost.new_primary:
-            at_s = cost.from_s + (cost.new_primary_s or 0.0)
+            at_s = None if cost.new_primary_s is None else cost.from_s + cost.new_primary_s
             terms = [term for term in truth.terms if term.node == cost.new_primary and term.from_s >= cost.from_s - POLL_S]
-            if not any(term.from_s <= at_s + ROUNDING_S for term in terms):
-                yield f"{cost.fault}: {cost.new_primary} is said to have taken over at {at_s:.3f} s"
+            if not any(at_s is None or term.from_s - ROUNDING_S <= at_s <= _get_end(term) + ROUNDING_S for term in terms):
+                yield f"{cost.fault}: {cost.new_primary} is said to have taken over, and served at {at_s} s"
         elif cost.ops and (successor := _find_lasting_successor(truth, cost)):
             yield f"{cost.fault}: {successor.node} took over at {successor.from_s:.3f} s, which is not reported"
 
@@ -134,11 +178,11 @@ def compare_rivals(run: Run, truth: Truth) -> Iterator[str]:
     overlaps = [period for period in overlaps if period.from_s < _get_end(period)]
     reported = [Period(0, each.from_s, each.to_s) for each in run.results.several_primaries]
     for period in reported:
-        true_s = _measure_overlap(overlaps, period.from_s - ROUNDING_S, _get_end(period))
-        if not true_s or _get_end(period) - period.from_s > true_s + POLL_S:
+        true_s = _measure_overlap(overlaps, period.from_s - TENTHS_S, _get_end(period))
+        if not true_s or _get_end(period) - period.from_s > true_s + POLL_S + TENTHS_S:
             yield f"several primaries are reported from {period.from_s} to {period.to_s} s, and truly there were for {true_s:.3f} s"
     for period in overlaps:
-        if _get_end(period) - period.from_s > _measure_overlap(reported, period.from_s, _get_end(period)) + POLL_S:
+        if _get_end(period) - period.from_s > _measure_overlap(reported, period.from_s, _get_end(period)) + POLL_S + TENTHS_S:
             yield f"there were two primaries from {period.from_s:.3f} to {period.to_s:.3f} s, but the run reports {reported}"
 
 

@@ -34,7 +34,7 @@ class SimulatedFaults:
         return self._strike(token, PAUSED, nodes)
 
     async def kill(self, token: str, nodes: Sequence[str]) -> Evidence:
-        return self._strike(token, DOWN, nodes)
+        return self._strike(token, DOWN, nodes) | {"in_place": True}  # also if they were down already
 
     async def stop(self, token: str, nodes: Sequence[str], limit_s: float) -> Evidence:
         return self._strike(token, DOWN, nodes, Shard.shut_down)

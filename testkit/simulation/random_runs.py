@@ -9,10 +9,12 @@ from typing import Any
 from testkit.simulation.running import Run, play
 from testkit.simulation.stores import Store
 
-FAULTS = ("kill", "stop", "pause", "partition", "power")
+FAULTS = ("kill", "stop", "pause", "partition", "partition", "power")
+SHAPES = ("split", "split", "split", "alone", "one-way")
+READS = ("-w", "reads=0.1", "--consistency", "eventual-consistency")  # a follower's answer may be stale
 TARGETS = ("primary-or-one", "primary-or-one", "one", "majority", "all")
 SAFEGUARDS = ("waits_for_replicas", "syncs", "hands_over", "steps_down", "fences", "keeps_primary")
-MAX_FAULTS, MAX_FAULT_S, MAX_STAGGER_S = 4, 5.0, 7.0
+MAX_FAULTS, MAX_FAULT_S, MAX_STAGGER_S = 5, 6.0, 7.0
 
 
 def draw_store(rng: Random) -> Store:
@@ -30,15 +32,15 @@ def draw_store(rng: Random) -> Store:
 
 
 def draw_lines(rng: Random, store: Store) -> list[dict[str, Any]]:
-    """Return the lines of a schedule. About one fault in three begins before the previous one has ended."""
+    """Return the lines of a schedule. Almost half of the faults begin before the previous one has ended."""
     lines, at_s = [], rng.uniform(0.5, 1.5)
     for _ in range(rng.randint(1, MAX_FAULTS)):
         line = {"fault": rng.choice(FAULTS), "target": rng.choice(TARGETS), "at": round(at_s, 2)}
         line["for"] = round(rng.uniform(0.3, MAX_FAULT_S), 2)
         if line["fault"] == "partition" and store.nodes == 1:
             line["fault"] = "clients"
-        elif line["fault"] == "partition" and line["target"] == "all":  # that would leave nobody on the other side
-            line["target"] = "primary-or-one"
+        elif line["fault"] == "partition":  # "all" would leave nobody on the other side
+            line |= {"shape": rng.choice(SHAPES), "target": line["target"].replace("all", "primary-or-one")}
         lines.append(line)
         at_s += rng.uniform(0.1, MAX_STAGGER_S)
     return lines
@@ -50,4 +52,5 @@ def play_random_run(folder: Path, seed: int) -> Run:
     store = draw_store(rng)
     lines = draw_lines(rng, store)
     seconds = max(line["at"] + line["for"] for line in lines) + 1
-    return play(folder, store, lines, round(seconds, 2), "--healthy", "2", seed=seed)
+    words = READS if rng.random() < 0.3 else ()
+    return play(folder, store, lines, round(seconds, 2), "--healthy", "2", *words, seed=seed)

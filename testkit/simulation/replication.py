@@ -58,6 +58,8 @@ class Shard:
 
     def cut_power(self, server: Server, fault: str) -> None:
         """Drop the writes that a server has not synced."""
+        for write in server.log[server.synced :]:
+            write.was_unsynced = True
         self._replace_log(server, server.log[: server.synced], frozenset({fault}))
 
     def replace_primary(self, faults: Iterable[str]) -> None:
@@ -119,7 +121,7 @@ class Shard:
 
     def _replace_log(self, server: Server, log: list[Write], faults: frozenset[str]) -> None:
         for write in set(server.log).difference(log):
-            write.lost_to = faults
+            write.lost_to, write.lost_at = faults, self._conditions.now
         server.log, server.synced = log, min(server.synced, len(log))
 
     def _hold_election(self) -> None:

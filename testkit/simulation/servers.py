@@ -10,13 +10,19 @@ DOWN, PAUSED, CUT = "down", "paused", "cut"
 
 @dataclass(eq=False)
 class Write:
-    """An acknowledged write. `lost_to` has the faults that destroyed the copy of it that disappeared last."""
+    """An acknowledged write.
+
+    lost_to, lost_at  the faults that destroyed the copy of it that disappeared last, and when
+    was_unsynced      a power cut has destroyed a copy of it
+    """
 
     key: str
     element: Any
     node: str
     at: float
     lost_to: frozenset[str] = frozenset()
+    lost_at: float = 0.0
+    was_unsynced: bool = False
 
 
 @dataclass(eq=False)

@@ -19,11 +19,18 @@ class Period(msgspec.Struct):
 
 
 class LostWrite(msgspec.Struct):
-    """An acknowledged write that no server has in the end. `faults` destroyed it, or led to the election that did."""
+    """An acknowledged write that no server has in the end.
+
+    gone_s        when its last copy was destroyed
+    faults        those that destroyed that copy, or led to the election that did
+    was_unsynced  a power cut destroyed one of its copies
+    """
 
     node: str
     acknowledged_s: float
+    gone_s: float
     faults: list[int]
+    was_unsynced: bool
 
 
 class Truth(msgspec.Struct):
@@ -32,6 +39,7 @@ class Truth(msgspec.Struct):
     outages    when no server would have acknowledged a client's write
     terms      when a node held the role of primary, even if it was paused or had been replaced
     claims     the parts of those in which it would have said so
+    absences   when a node did not answer
     stuck      the nodes that will never serve again
     """
 
@@ -40,6 +48,7 @@ class Truth(msgspec.Struct):
     outages: list[Period] = []
     terms: list[Period] = []
     claims: list[Period] = []
+    absences: list[Period] = []
     stuck: list[str] = []
 
 

@@ -44,11 +44,14 @@ class World:
     def tell_truth(self) -> Truth:
         """Return what has happened since the run began."""
         kept = {write for server in self.servers.values() if not server.is_stuck for write in server.log}
-        lost = [write for write in self._writes if write not in kept]
         self._truth.acknowledged = len(self._writes)
-        self._truth.lost = [LostWrite(write.node, write.at - self._origin, sorted(map(int, write.lost_to))) for write in lost]
+        self._truth.lost = [self._describe_loss(write) for write in self._writes if write not in kept]
         self._truth.stuck = [server.name for server in self.servers.values() if server.is_stuck]
         return self._truth
+
+    def _describe_loss(self, write: Write) -> LostWrite:
+        faults = sorted(map(int, write.lost_to))
+        return LostWrite(write.node, write.at - self._origin, write.lost_at - self._origin, faults, write.was_unsynced)
 
     def advance(self) -> None:
         """Catch up with the clock."""
@@ -143,6 +146,8 @@ class World:
         now_s, shards = self.conditions.now - self._origin, list(enumerate(self.shards))
         terms = {(number, server.name) for number, shard in shards for server in shard.servers if server.leads}
         claims = {(number, server.name) for number, shard in shards for server in shard.list_primaries()}
+        absences = {(number, server.name) for number, shard in shards for server in shard.servers if not self.conditions.is_awake(server)}
+        update_periods(self._truth.absences, absences, now_s)
         update_periods(self._truth.terms, terms, now_s)
         update_periods(self._truth.claims, claims, now_s)
         update_periods(self._truth.outages, {(number, "") for number, shard in shards if not self._is_writable(shard)}, now_s)

@@ -13,7 +13,7 @@ ROWS = [failure.name for failure in FAILURES]
 SOUND = Store(controller=True)
 CARELESS = Store(controller=True, waits_for_replicas=False, syncs=False, hands_over=False, keeps_primary=False)
 UNFENCED = Store(fences=False)
-STUCK_STANDBY = Store(rejoins=False)
+STUCK_STANDBY = Store(rejoins=False, overloaded=True)  # the overload is no excuse: it only repeats one line, and has no server
 SINGLE = Store(nodes=1, syncs=False)
 SHARDED = Store(shards=2, waits_for_replicas=False)
 ONLY_STOPS = ("--nemesis", "assess,-kill,-partition,-pause,-power")
@@ -103,9 +103,15 @@ def test_the_fix_is_the_setting_that_lost_the_writes(assessed, failure, actions)
     assert [fix.action for fix in assessed(CARELESS).get_part(failure).results.fixes] == actions
 
 
+def test_a_standby_that_never_serves_again_is_quoted_on_a_busy_machine(assessed):
+    assessment = assessed(STUCK_STANDBY)
+    assert any("overloaded" in warning for warning in assessment.get_part("replica-restart").results.warnings)
+    assert assessment.rows["replica-restart"].not_recovered
+    assert STUCK_LINE in " ".join(assessment.printed.partition("INVALID")[2].split())
+
+
 def test_a_damaged_copy_is_replaced(assessed):
     assessment = assessed(STUCK_STANDBY)
-    assert STUCK_LINE in assessment.printed
     assert assessment.get_part("primary-stop").truth.stuck == []
     assert list_failed(assessment) == ["replica-restart"]
 
