@@ -213,7 +213,8 @@ class _Orchestrator:
         self.came_up = True
 
     async def _run_phases(self) -> None:
-        from splitbrain.harness.run.load_driver import LoadDriver
+        from splitbrain.harness.run.load.assembly import LoadInputs, assemble_load
+        from splitbrain.harness.run.load.driver import drive_load
 
         names, roles = self.running.names, self.running.roles
         serving = serving_nodes(self.target, self.cluster)
@@ -269,11 +270,14 @@ class _Orchestrator:
         if plan.crash or self.setup.sweep:
             await self._run_crashes()
             return
-        load_driver = LoadDriver(self.setup, self.running, workload, self.events, self.view, self.folder, self.stop, routes, application)
+        inputs = LoadInputs(
+            self.setup, self.running, workload, self.events, self.view, self.folder, self.stop, self._await_recovery, routes, application
+        )
+        parts = assemble_load(inputs)
         clock_task = asyncio.create_task(watch_clocks(self.cluster.plane, names, self.events.emit))
         try:
             async with sample_statuses(self.running, plan, self.events, self.folder):
-                await self._run_until_host_is_lost(load_driver.run(self._await_recovery))
+                await self._run_until_host_is_lost(drive_load(inputs, parts))
         finally:
             clock_task.cancel()
         if not self.interrupted:

@@ -23,7 +23,7 @@ from testkit.simulation.truth import Truth, read_truth
 
 TARGET = "testkit.simulation.target:SimulatedStore"
 RATE = 40  # requests a second; the CPU time of a run grows with it
-RUN_MODULES = ("uvloop", "splitbrain.harness.run.orchestrator", "splitbrain.harness.run.load_driver")
+RUN_MODULES = ("uvloop", "splitbrain.harness.run.orchestrator", "splitbrain.harness.run.load.driver")
 
 
 class Run(NamedTuple):

@@ -21,7 +21,7 @@ from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.verdict import Verdict, worst_verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.run.load_driver import pace_load
+from splitbrain.harness.run.load.pacing import pace_load
 from splitbrain.harness.run.workers import interpreter
 from splitbrain.harness.run.workers.client_worker import ClientWorker
 from splitbrain.harness.store.journal import Journal

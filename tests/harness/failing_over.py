@@ -1,24 +1,16 @@
 """A fake replicated system whose primary fails over, and a run with a schedule against it."""
 
-import asyncio
 import time
 from types import SimpleNamespace
 
 from splitbrain.harness.check.timeline.intervals import fault_intervals
-from splitbrain.harness.core.protocols.cluster import ClusterDefaults
-from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.optional import with_defaults
-from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.protocols.workload import WorkloadContext
-from splitbrain.harness.core.readiness import await_recovery
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.run.load_driver import LoadDriver
-from splitbrain.harness.run.planning.setup import Setup
-from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
 from splitbrain.workloads.set import SetWorkload
 from testkit import virtual_time
 from tests.harness.fake_fault_backend import FakeFaultBackend
+from tests.harness.fake_load import FakeLoad, make_running
 from tests.harness.lagging_database import NODES, LaggingDatabase, PlainTarget
 
 
@@ -62,18 +54,9 @@ def run_schedule(folder, target_class, schedule, time_limit=0.3):
 
 async def run_faults(folder, target_class, failover_s=None, **settings):
     """Return the faults and the events of a run whose plan has these settings. Without `failover_s`, it hardly settles."""
-    events, options = EventLog(folder / "events.jsonl"), {"ready_timeout": 10, "T": failover_s or 0.1, "store": LaggingDatabase(0)}
+    target = target_class({"ready_timeout": 10, "T": failover_s or 0.1, "store": LaggingDatabase(0)})
     plan = Plan("plain", workload="set", rate=50.0, healthy=0.1, **settings)
-    target, cluster = target_class(options), with_defaults(SimpleNamespace(nodes=NODES, plane=PartitioningBackend()), ClusterDefaults)
     workload = SetWorkload(WorkloadContext([node.name for node in NODES], 3, "", {}, "", 1))
-
-    def access(name):
-        return Access(next(node for node in NODES if node.name == name), cluster, options, 1.0)
-
-    setup = Setup(plan, target, SetWorkload, {}, ClusterDefaults, workload.context.nodes)
-    view = SimpleNamespace(on_op=lambda op: None, say=print)
-    driver = LoadDriver(setup, Running(target, cluster, access), workload, events, view, folder, asyncio.Event())
-    if failover_s is None:
-        driver.settle_s = 0.1 + 3 * target.steps_down_s
-    await driver.run(lambda: await_recovery(target, cluster, access, events))
-    return fault_intervals(read_history(folder / "history.jsonl")), events.seen
+    settle_s = 0.1 + 3 * target.steps_down_s if failover_s is None else None
+    events = await FakeLoad(folder, plan, make_running(target, NODES, PartitioningBackend()), workload, settle_s).drive()
+    return fault_intervals(read_history(folder / "history.jsonl")), events

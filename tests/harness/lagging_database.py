@@ -2,24 +2,17 @@
 
 import asyncio
 import time
-from types import SimpleNamespace
 
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import extract_phases
-from splitbrain.harness.core.protocols.cluster import ClusterDefaults
-from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.optional import with_defaults
-from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.harness.core.protocols.workload import WorkloadContext
-from splitbrain.harness.core.readiness import await_recovery
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.run.load_driver import LoadDriver
-from splitbrain.harness.run.planning.setup import Setup
-from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
 from splitbrain.workloads.set import SetWorkload
 from tests.harness.fake_fault_backend import FakeFaultBackend
+from tests.harness.fake_load import FakeLoad, make_running
 
 NODES = [Node(f"n{i + 1}", i) for i in range(3)]
 
@@ -70,23 +63,13 @@ def run_set_workload(folder, target, store, final_wait=30.0, time_limit=0.1, **p
     """Run without faults. Return (the verdict, the event `final-reads`, the ok ops of the final phase, the printed lines)."""
 
     async def drive_run():
-        events, options = EventLog(folder / "events.jsonl"), {"ready_timeout": 0.2, "T": None, "store": store}
         plan = Plan("plain", workload="set", rate=200.0, healthy=0.05, time_limit=time_limit, final_wait=final_wait, **planned)
-        instance, cluster = target(options), with_defaults(SimpleNamespace(nodes=NODES, plane=FakeFaultBackend([0])), ClusterDefaults)
-        view = SimpleNamespace(on_op=lambda op: None, say=printed.append)
+        running = make_running(target({"ready_timeout": 0.2, "T": None, "store": store}), NODES, FakeFaultBackend([0]))
         workload = SetWorkload(WorkloadContext([node.name for node in NODES], 6, "", {}, plan.consistency, 1))
+        load = FakeLoad(folder, plan, running, workload, settle_s=0.1)
+        return await load.drive(), load.said
 
-        def access(name):
-            return Access(next(node for node in NODES if node.name == name), cluster, options, 1.0)
-
-        setup = Setup(plan, instance, SetWorkload, {}, ClusterDefaults, workload.context.nodes)
-        driven = LoadDriver(setup, Running(instance, cluster, access), workload, events, view, folder, asyncio.Event())
-        driven.settle_s = 0.1
-        await driven.run(lambda: await_recovery(instance, cluster, access, events))
-        return events.seen
-
-    printed = []
-    events = asyncio.run(drive_run())
+    events, printed = asyncio.run(drive_run())
     history, phases = read_history(folder / "history.jsonl"), extract_phases(events)
     verdict = SetFull().check(history, CheckContext(nodes=["n1", "n2", "n3"], phases=phases, is_run=True))
     final_reads_event = next((event for event in events if event["event"] == "final-reads"), None)

@@ -3,24 +3,17 @@
 import asyncio
 import time
 from collections import defaultdict
-from types import SimpleNamespace
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import extract_phases
-from splitbrain.harness.core.protocols.cluster import ClusterDefaults
-from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.optional import with_defaults
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.protocols.workload import WorkloadContext
-from splitbrain.harness.core.readiness import await_recovery
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.run.load_driver import LoadDriver
-from splitbrain.harness.run.planning.setup import Setup
-from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
 from testkit import virtual_time
 from tests.harness.failing_over import PartitioningBackend
+from tests.harness.fake_load import FakeLoad, make_running
 from tests.harness.lagging_database import PlainTarget
 
 PARTITION = '[[line]]\nat = 0\nfault = "partition"\ntarget = "n1"\n'
@@ -109,7 +102,7 @@ class Run:
         if faults:
             (folder / "drill.toml").write_text(faults)
             settings["schedule"] = str(folder / "drill.toml")
-        self.folder, self.plan, self.said = folder, Plan("plain", workload=workload, **settings), []
+        self.folder, self.plan = folder, Plan("plain", workload=workload, **settings)
         self.nodes = {f"n{index + 1}": Node(f"n{index + 1}", index) for index in range(nodes)}
         context = WorkloadContext(list(self.nodes), 3, "", dict(options), self.plan.consistency, 1, is_promised=True)
         self.workload = find("workloads", workload)(context)
@@ -118,15 +111,11 @@ class Run:
         self.history = read_history(folder / "history.jsonl")
 
     async def _drive(self, beside):
-        self.events, self.stop = EventLog(self.folder / "events.jsonl"), asyncio.Event()
-        cluster = with_defaults(SimpleNamespace(nodes=list(self.nodes.values()), plane=Backend()), ClusterDefaults)
-        self.cluster = cluster
-        running = Running(self.target, cluster, lambda name: Access(self.nodes[name], cluster, self.target.opt, 1.0))
-        setup = Setup(self.plan, self.target, type(self.workload), {}, ClusterDefaults, list(self.nodes))
-        view = SimpleNamespace(on_op=lambda op: None, say=self.said.append)
-        self.driver = LoadDriver(setup, running, self.workload, self.events, view, self.folder, self.stop)
+        running = make_running(self.target, list(self.nodes.values()), Backend())
+        load = FakeLoad(self.folder, self.plan, running, self.workload)
+        self.cluster, self.events, self.stop, self.said = running.cluster, load.events, load.stop, load.said
         self.task = asyncio.create_task(beside(self)) if beside else None
-        await self.driver.run(lambda: await_recovery(*running, self.events, self.folder / "logs"))
+        await load.drive()
         self.took_s = self.events.now() / 1e9
 
     def list_events(self, name):

@@ -15,7 +15,7 @@ from splitbrain.harness.core.protocols.capabilities import is_blocking
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.run.load_driver import SLACK_S
+from splitbrain.harness.run.load.driver import SLACK_S
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.recovery.final_phase import FINAL_LIMIT_S, LARGE_READ_TIMEOUT_S
 from splitbrain.harness.run.workers.client_worker import ClientWorker

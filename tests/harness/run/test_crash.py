@@ -77,11 +77,11 @@ def test_library_calling_exit_0_gives_unknown_and_leaves_no_nodes_in_relay_mode(
 @pytest.mark.cluster
 @pytest.mark.slow
 def test_an_internal_error_late_in_a_run_keeps_its_verdict(tmp_path):
-    broken = "from splitbrain.harness.run.load_driver import LoadDriver\nLoadDriver._run_final_reads = None\n"
+    broken = "from splitbrain.harness.run.load.driver import LoadDriver\nLoadDriver._run_final_reads = None\n"
     (tmp_path / "sitecustomize.py").write_text(broken)
     done, output, folder = run_dying(tmp_path, "pass", "--time-limit", "1", LIES="1", PYTHONPATH=str(tmp_path))
     assert done.returncode == 1 and "INVALID" in output and "Splitbrain itself failed: TypeError" in output, done.stderr
-    assert "load_driver.py" in (folder / "crash.txt").read_text()
+    assert "load/driver.py" in (folder / "crash.txt").read_text()
 
 
 @pytest.mark.cluster

@@ -14,10 +14,8 @@ from splitbrain.harness.core.protocols.entry_point import EntryPoint
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.target import Node, Target
-from splitbrain.harness.core.readiness import await_recovery
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.applications.application import Application
-from splitbrain.harness.run.load_driver import LoadDriver
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.preflight.risks import record_risks
 from splitbrain.harness.run.watchers.node_follower import describe_nodes
@@ -26,6 +24,7 @@ from splitbrain.harness.store.plan import Plan, write_plan
 from splitbrain.workloads.write_once import WriteOnceWorkload
 from testkit import virtual_time
 from tests.harness.failing_over import PartitioningBackend
+from tests.harness.fake_load import FakeLoad
 
 NODES = [*(Node(f"n{i + 1}", i, instance=Instance("FakeSQL")) for i in range(3)), Node("n4", 3, "api")]
 SCHEDULE = '[[line]]\nat = "4s"\nfault = "partition"\ntarget = "primary"\nfor = "8s"\n'
@@ -113,10 +112,8 @@ def run_drill(folder, api_fails, database_fails=during_failover, **settings):
         application.record()
         await application.bring_up(folder)
         await record_risks(setup, running.access("n1"), events.emit)
-        view = SimpleNamespace(on_op=lambda op: None, say=print, stale_reads=SimpleNamespace(first=None))
         workload = setup.make_workload(application.nodes, cluster.run_id)
-        driver = LoadDriver(setup, running, workload, events, view, folder, asyncio.Event(), application=application)
-        await driver.run(lambda: await_recovery(*running, events))
+        await FakeLoad(folder, plan, running, workload, events=events, application=application).drive()
         events.phase("end")
         return events.seen
 

@@ -6,7 +6,7 @@ from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.generators.simulate import SECOND, simulate
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.run.clients.reads_first import MAX_HOLD_NS, ReadsFirst, WriteGate
-from splitbrain.harness.run.load_driver import pace_load
+from splitbrain.harness.run.load.pacing import pace_load
 from splitbrain.harness.run.planning.default_load import should_read_first
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan

@@ -18,7 +18,7 @@ from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.run.crashes import checks, loads
 from splitbrain.harness.run.crashes import session as sessions
 from splitbrain.harness.run.crashes.coverage import classify_op, describe_load
-from splitbrain.harness.run.load_driver import SLACK_S
+from splitbrain.harness.run.load.driver import SLACK_S
 from splitbrain.harness.run.planning.crash_needs import explain_unpromised, get_effect, list_crash_effects
 from splitbrain.harness.run.recovery.final_phase import FINAL_LIMIT_S, LARGE_READ_TIMEOUT_S
 from splitbrain.harness.store.crashes import Crash

@@ -1,7 +1,6 @@
 """The end of a run's load: the heal completes and settling takes its full time, even if the run is interrupted during either."""
 
 import asyncio
-from types import SimpleNamespace
 
 import pytest
 
@@ -9,17 +8,13 @@ from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.op import INVOKE
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Register
-from splitbrain.harness.core.protocols.cluster import ClusterDefaults, Status
-from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.protocols.cluster import Status
+from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.harness.core.protocols.workload import Workload, WorkloadContext
-from splitbrain.harness.core.readiness import await_recovery
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.run.load_driver import LoadDriver
-from splitbrain.harness.run.planning.setup import Setup
-from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
 from tests.harness.fake_fault_backend import FakeFaultBackend
+from tests.harness.fake_load import FakeLoad, make_running
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -69,36 +64,28 @@ class ReadWorkload(Workload):
         return client.read()
 
 
-class FakeCluster(ClusterDefaults):
-    def __init__(self, plane):
-        self.nodes, self.plane = [Node("n1", 0)], plane
-
-    async def status(self, node):
-        return Status(True)
+async def report_running(node):
+    return Status(True)
 
 
 def drive(folder, heals, stop_when=None, up=True, **options):
-    """Run until `stop_when(run)` interrupts it. Return (fault backend, ops, events, the start time of the final phase)."""
+    """Run until `stop_when(parts)` interrupts it. Return (fault backend, ops, events, the start time of the final phase)."""
 
     async def drive_run():
-        plane, stop, events = FakeFaultBackend(heals), asyncio.Event(), EventLog(folder / "events.jsonl")
         plan = Plan("little", workload="reads", rate=100.0, healthy=0.05, time_limit=0.2, concurrency="2", nodes=1)
-        target = MinimalTarget({"ready_timeout": 0.2, "T": None, **options})
+        plane, target = FakeFaultBackend(heals), MinimalTarget({"ready_timeout": 0.2, "T": None, **options})
         target.up = up
-        cluster, view = FakeCluster(plane), SimpleNamespace(on_op=lambda op: None, say=print)
-        access = lambda name: Access(Node(name, 0), None, {}, 1.0)  # noqa: E731
-        workload = ReadWorkload(WorkloadContext(["n1"], 2, "", {}, "", 1))
-        setup = Setup(plan, target, ReadWorkload, {}, FakeCluster, ["n1"])
-        run = LoadDriver(setup, Running(target, cluster, access), workload, events, view, folder, stop)
-        run.settle_s = SETTLE_S
+        running = make_running(target, [Node("n1", 0)], plane, status=report_running)
+        load = FakeLoad(folder, plan, running, ReadWorkload(WorkloadContext(["n1"], 2, "", {}, "", 1)), SETTLE_S)
+        events = load.events
 
         async def interrupt():
-            while not (hasattr(run, "healer") and stop_when(run)):
+            while not stop_when(load.parts):
                 await asyncio.sleep(0.005)
-            stop.set()
+            load.stop.set()
 
         watch = asyncio.ensure_future(interrupt()) if stop_when else None
-        await run.run(lambda: await_recovery(target, cluster, access, events))
+        await load.drive()
         if watch is not None:
             await watch
         final = next(event["time"] for event in events.seen if event.get("phase") == "final")
@@ -108,7 +95,9 @@ def drive(folder, heals, stop_when=None, up=True, **options):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("stop_when", [None, lambda run: run.healer.healed_s], ids=["to its end", "interrupted while it settles"])
+@pytest.mark.parametrize(
+    "stop_when", [None, lambda parts: parts.recovery.healer.healed_s], ids=["to its end", "interrupted while it settles"]
+)
 def test_final_reads_come_after_the_whole_settling_time(tmp_path, stop_when):
     plane, ops, _, final = drive(tmp_path, [0.05], stop_when)
     assert plane.begun == len(plane.done) == 1
@@ -118,7 +107,7 @@ def test_final_reads_come_after_the_whole_settling_time(tmp_path, stop_when):
 
 @pytest.mark.slow
 def test_a_heal_that_was_interrupted_is_done_again_before_the_final_reads(tmp_path):
-    plane, ops, _, final = drive(tmp_path, [0.3, 0.05], lambda run: run.cluster.plane.begun)
+    plane, ops, _, final = drive(tmp_path, [0.3, 0.05], lambda parts: parts.plane.begun)
     assert (plane.begun, len(plane.done)) == (2, 1)
     assert final - plane.done[0] >= SETTLE_S * 0.95
     assert [op.type for op in ops if op.f == "heal" and op.type != INVOKE] == ["info", "ok", "ok"]

@@ -1,0 +1,135 @@
+"""Makes the parts of a run's load that do not depend on its schedule, and lets them listen to the run's events."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
+from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.run.applications.application import Application
+from splitbrain.harness.run.applications.hidden_losses import HiddenLosses
+from splitbrain.harness.run.applications.read_back import ReadBack
+from splitbrain.harness.run.clients.client_routes import ClientRoutes
+from splitbrain.harness.run.clients.first_write_sync import FirstWriteSync
+from splitbrain.harness.run.clients.stray_load import StrayLoadWatch
+from splitbrain.harness.run.clients.write_sampler import WritePool, WriteSampler
+from splitbrain.harness.run.load.clients import Clients
+from splitbrain.harness.run.load.node_changes import NodeChanges
+from splitbrain.harness.run.load.phases import LoadStop, Phases
+from splitbrain.harness.run.load.recovery import Recovery
+from splitbrain.harness.run.load.settled import SettleEvidence, choose_least_settle_s, choose_settle_s
+from splitbrain.harness.run.load.system_state import SystemState
+from splitbrain.harness.run.planning.setup import Setup
+from splitbrain.harness.run.progress.early_end import EarlyEnd
+from splitbrain.harness.run.progress.live import LiveView
+from splitbrain.harness.run.recovery.client_recovery import ClientRecovery
+from splitbrain.harness.run.recovery.final_phase import FinalPhase
+from splitbrain.harness.run.recovery.heal_worker import Recover
+from splitbrain.harness.run.recovery.settling import Settling
+from splitbrain.harness.run.workers.attached_load import FailureWatch
+from splitbrain.harness.store.events import EventLog
+
+
+class LoadInputs(NamedTuple):
+    """What a run gives its load.
+
+    interrupted  is set when the user interrupts the run
+    await_nodes  waits for the nodes after the heal, and returns those that do not serve again
+    routes       if the load goes through an entry point
+    application  if the load goes to an application, and the faults to its database
+    """
+
+    setup: Setup
+    running: Running
+    workload: Workload
+    events: EventLog
+    view: LiveView
+    folder: Path
+    interrupted: asyncio.Event
+    await_nodes: Recover
+    routes: ClientRoutes | None = None
+    application: Application | None = None
+
+
+class LoadParts(NamedTuple):
+    """The parts of one load. `plane` is the fault backend, and `failures` watches only an attached system."""
+
+    plane: Any
+    phases: Phases
+    load_stop: LoadStop
+    system: SystemState
+    clients: Clients
+    client_recovery: ClientRecovery
+    recovery: Recovery
+    settle_s: float
+    settling: Settling
+    final: FinalPhase
+    node_changes: NodeChanges
+    sampler: WriteSampler
+    first_write: FirstWriteSync
+    hidden_losses: HiddenLosses
+    early_end: EarlyEnd
+    stray_load: StrayLoadWatch
+    read_back: ReadBack
+    failures: FailureWatch | None
+
+
+def assemble_load(inputs: LoadInputs) -> LoadParts:
+    """Return the parts, which already listen to the events. Nothing is started yet."""
+    setup, running, workload, events, view, folder, interrupted, await_nodes, routes, application = inputs
+    plan, read_only = setup.plan, workload.read_only
+    loaded = running if application is None else application.running  # where the load goes
+    sparse_prefix = workload.sparse_prefix if isinstance(workload, Workload) else ""
+    # By URL, all faults are on the clients' side, so the cluster's own backend has the clients' relay.
+    plane: Any = running.cluster.plane if plan.urls else ClientFaultBackend(running.cluster.plane, events.emit)
+    phases = Phases(events)
+    load_stop = LoadStop(phases, events, view.say, is_single_failure=bool(plan.failure))
+    may_probe = not plan.urls and not running.target.fixed_load  # by URL, each probe would be a login; a fixed load allows no more requests
+    system = SystemState(running, events, folder / "logs", setup.failover_s, read_only, plan.seed, may_probe)
+    final = FinalPhase(plan, loaded, workload, events, view.say, interrupted)
+    clients = Clients(workload, loaded, setup.client, plane, events, lambda: final.extended_timeout_s, routes)
+    client_recovery = ClientRecovery(events.now, plan.op_timeout, setup.failover_s, sparse_prefix)
+    recovery = Recovery(
+        plan,
+        system,
+        clients,
+        client_recovery,
+        application,
+        phases,
+        plane=plane,
+        await_nodes=await_nodes,
+        context=workload.context,
+        say=view.say,
+        stop_load=load_stop.event,
+        interrupted=interrupted,
+    )
+    healer, settle_s = recovery.healer, choose_settle_s(setup)
+    application_nodes = application.nodes if application is not None else ()
+    evidence = SettleEvidence(system, client_recovery, phases, lambda: healer.unrecovered, application_nodes, events.now)
+    node_changes = NodeChanges(running, events, final, None if plan.via or application else clients)
+    events.listeners.insert(0, node_changes.follower.on_event)  # first, so that the live view knows the name of a new node
+    events.listeners.extend([load_stop.on_event, system.rejoins.on_event, system.health.on_event])
+    pool = WritePool(sparse_prefix, setup.load_target.passive_reads)
+    return LoadParts(
+        plane=plane,
+        phases=phases,
+        load_stop=load_stop,
+        system=system,
+        clients=clients,
+        client_recovery=client_recovery,
+        recovery=recovery,
+        settle_s=settle_s,
+        settling=Settling(choose_least_settle_s(setup), settle_s, lambda: healer.healed_s, evidence.check),
+        final=final,
+        node_changes=node_changes,
+        sampler=WriteSampler(pool, clients.make_sampling_workers, events, plan.op_timeout),
+        first_write=FirstWriteSync(read_only),
+        hidden_losses=HiddenLosses(plan, loaded, application, events, view.say),
+        early_end=EarlyEnd(folder, events, view),
+        stray_load=StrayLoadWatch(running.cluster, read_only, load_stop.end_stray_load),
+        read_back=ReadBack(),
+        failures=FailureWatch(read_only) if plan.attach else None,
+    )

@@ -1,0 +1,39 @@
+"""Makes the generator of a run's load: the workload's operations, at the plan's rate, and held back where a fault needs that."""
+
+from __future__ import annotations
+
+from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.generators.bursts import stagger_in_bursts
+from splitbrain.harness.core.generators.spare_clients import SpareClients
+from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.protocols.conditions import Overlap
+from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.run.clients.client_routes import ClientRoutes
+from splitbrain.harness.run.clients.first_write_sync import FirstWriteSync, HeldLoad
+from splitbrain.harness.run.clients.reads_first import ReadsFirst, WriteGate
+from splitbrain.harness.run.planning.default_load import should_read_first
+from splitbrain.harness.run.planning.setup import Setup
+
+
+def pace_load(workload: Workload, rate: float, seed: int, fixed_load: bool = False) -> gen.Generator:
+    """Return the workload's operations at this rate, partly in bursts if it needs overlap. A fixed load has bursts only if essential."""
+    if any(isinstance(condition, Overlap) and (condition.essential or not fixed_load) for condition in workload.conditions() or ()):
+        return gen.clients(stagger_in_bursts(1 / rate, workload.load(), workload.context.concurrency, seed))
+    return gen.clients(gen.stagger(1 / rate, workload.load(), seed))
+
+
+def make_load(
+    setup: Setup, workload: Workload, routes: ClientRoutes, emit: Emit, first_write: FirstWriteSync | None
+) -> gen.Generator | None:
+    """Return the run's load, or None if its rate is 0. It is endless, unless it is fixed. `first_write` is for a run with power cuts."""
+    plan, is_fixed = setup.plan, setup.target.fixed_load
+    if not plan.rate:
+        return None
+    load = routes.route_load(pace_load(workload, plan.rate, plan.seed, is_fixed))
+    if setup.application is not None:
+        load = SpareClients(load, plan.op_timeout)
+    if not is_fixed and should_read_first(plan, workload):
+        load = ReadsFirst(WriteGate(workload.read_only, emit), load)
+    if first_write is not None:
+        load = HeldLoad(first_write, load)
+    return gen.time_limit(plan.healthy + plan.time_limit, load) if is_fixed else load
