@@ -138,7 +138,7 @@ class Loss(msgspec.Struct, omit_defaults=True):
 
     acknowledged_s  when the first and the last of them were acknowledged
     between_s       if all disappeared at one moment, it lies between these times; at the second they are missing.
-                    Items that were acknowledged after the second time disappeared later
+                    In a run, the second is never before the last acknowledgement
     by              node -> how many of them it acknowledged
     ops             the positions of these four moments
     seen            whether a read showed all of them at the start of `between_s`; otherwise each existed at least when acknowledged
@@ -146,6 +146,7 @@ class Loss(msgspec.Struct, omit_defaults=True):
 
     Only for runs:
 
+    first_missed_s  if items were still being lost after a read had missed the first ones: the time of that read
     shrank          when nodes' entry counts dropped, the largest drop first
     candidates      the injections of the faults that could have destroyed them, the likeliest first; null if that was not examined
     may_need_no_fault  no read shows that they were stored, and no fault met them or they were lost throughout the load
@@ -171,6 +172,12 @@ class Loss(msgspec.Struct, omit_defaults=True):
     occasions: list[Occasion] = []
     candidates: list[int] | None = None
     may_need_no_fault: bool = False
+    first_missed_s: float | None = None
+
+    @property
+    def noticed_s(self) -> float:
+        """When a read first missed some of the items."""
+        return self.between_s[1] if self.first_missed_s is None else self.first_missed_s
 
 
 class Example(msgspec.Struct, omit_defaults=True):

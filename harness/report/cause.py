@@ -46,7 +46,7 @@ def describe_cause(results: Results, shown: Anomaly | None = None, most: int | N
     # Lost data comes first.
     if (at_end := _find_timed_losses(results)) is not None:
         # Later losses may follow from the first one.
-        loss = min(at_end.lost, key=lambda each: each.between_s[1])
+        loss = min(at_end.lost, key=lambda each: each.noticed_s)
         yield "timeline", [_describe_loss(at_end, loss), _describe_drops(loss), _describe_preceding(loss)]
         yield CAUSE_LABEL, [*known, *_describe_losses(results, at_end, loss, most)] if results.coverage else []
         yield LOG_LABEL, _quote_logs(loss.happened, results)
@@ -201,8 +201,12 @@ def _describe_loss(at_end: AtEnd, loss: Loss) -> str:
     span = f"between {first:.1f} s and {last:.1f} s" if last - first >= 0.1 else f"at {first:.1f} s"
     were = "was" if loss.count == 1 else "were"
     seen = f"still readable at {last_seen:.1f} s, " if loss.seen else ""
-    found = "some were found" if missing < last else "found"
-    return f"{subject} {were} acknowledged{clients_text} {span}; {seen}{found} missing at {missing:.1f} s"
+    found = f"found missing at {missing:.1f} s"
+    if loss.first_missed_s is not None:
+        found = f"some were found missing at {loss.first_missed_s:.1f} s, and the last at {missing:.1f} s"
+    elif missing < last:  # as earlier releases stored it
+        found = f"some were {found}"
+    return f"{subject} {were} acknowledged{clients_text} {span}; {seen}{found}"
 
 
 def _describe_preceding(loss: Loss) -> str:

@@ -385,7 +385,7 @@ def _find_span(anomaly: Anomaly, history: History, results: Results, run: RunRec
     if (period := get_period(anomaly)) is not None:
         return _span_of_period(period, history)
     if (loss := _find_loss(anomaly, history, results)) is not None:
-        return Span(history.ops[loss.ops[2]], history.ops[loss.ops[3]], loss.ops[2])
+        return _span_of_loss(loss, anomaly, history)
     timeline = run.timeline
     span = (
         _span_of_duplicate(anomaly, history, timeline)
@@ -398,6 +398,23 @@ def _find_span(anomaly: Anomaly, history: History, results: Results, run: RunRec
     return span._replace(first=first) if select_active(timeline.faults, first, span.wrong.index) else span
 
 
+def _span_of_loss(loss: Loss, anomaly: Anomaly, history: History) -> Span:
+    """Return the span in which an anomaly's write disappeared. The first miss of its loss dates it only if it was written by then."""
+    present, missing = loss.ops[2:]
+    if loss.first_missed_s is not None:
+        first_miss = int(history.outline.time.searchsorted(loss.first_missed_s * 1e9, side="right")) - 1
+        acknowledged = max(_list_acknowledgements(anomaly, history))
+        if acknowledged <= first_miss:
+            missing = max(present, first_miss)
+        else:
+            present = max(present, acknowledged)
+    return Span(history.ops[present], history.ops[missing], present)
+
+
+def _list_acknowledgements(anomaly: Anomaly, history: History) -> list[int]:
+    return [index for index in anomaly.ops if history.ops[index].type == OK and history.ops[index].f != "read"]
+
+
 def _span_of_period(period: tuple[int, int], history: History) -> Span:
     """Return the span of a finding that has times instead of ops. The ops next to them stand in, with those times."""
     first, last = locate_period(period, history)
@@ -408,7 +425,7 @@ def _find_loss(anomaly: Anomaly, history: History, results: Results) -> Loss | N
     """Return the loss to which a lost element belongs, if only one is possible."""
     if anomaly.kind != ON_NO_NODE:
         return None
-    acknowledged = [index for index in anomaly.ops if history.ops[index].type == OK and history.ops[index].f != "read"]
+    acknowledged = _list_acknowledgements(anomaly, history)
     lost = [loss for at_end in results.at_end for loss in at_end.lost]
     matching = [loss for loss in lost if any(loss.ops[0] <= index <= loss.ops[1] for index in acknowledged)]
     return matching[0] if len(matching) == 1 else None

@@ -212,16 +212,19 @@ class _Dating:
         """Group a series. If it outlasts the faults with which it began, a later fault on the primary begins a series of its own."""
         at_onset = self._list_at_onset(series)
         failovers = self._list_failovers(series)
-        while at_onset and not self.has_loss_limit:  # a limit must hold even if the first fault lost them all
+        # The first lost write may come well after the injection, if that was slow or the clients were.
+        began_with = at_onset or [each for each in failovers if each.can_act(series[0].acknowledged, series[0].acknowledged)]
+        while began_with and not self.has_loss_limit:  # a limit must hold even if the first fault lost them all
             # These faults have likely done their harm once their nodes are back and a read has missed a write.
-            done = max(min(write.missed for write in series), *(each.until for each in at_onset))
+            done = max(min(write.missed for write in series), *(each.until for each in began_with))
             successors = self._list_successors(series, done)
             if not successors:
                 break
             boundary = max(done, min(each.fault.start for each in successors))
             count = bisect_right(series, boundary, key=lambda write: write.acknowledged)
-            yield from self._group(series[:count], at_onset, failovers, is_series=True)
+            yield from self._group(series[:count], began_with, failovers, is_series=True)
             series, at_onset = series[count:], [each for each in successors if each.fault.start <= boundary]
+            began_with = at_onset
         yield from self._group(series, at_onset, failovers, is_series=True)
 
     def _list_failovers(self, series: Sequence[Dated]) -> list[Suspect]:
@@ -329,6 +332,9 @@ class _Dating:
         gaps = [write.gap for group in groups for write in group.writes]
         loss = make_loss(gaps, self.history)
         loss.bursts = [make_burst(series, self.history) for series in split_into_series(gaps, self.history)]
+        last = max((write for group in groups for write in group.writes), key=lambda write: write.acknowledged)
+        if missed < last.acknowledged:  # that read says nothing about the later writes
+            loss.first_missed_s, missed = round(missed / 1e9, 3), last.missed
         loss.between_s = (round(shown / 1e9, 3), round(missed / 1e9, 3))
         loss.ops[2:] = [max(0, int(self.outline.time.searchsorted(time, side="right")) - 1) for time in (shown, missed)]
         loss.seen = all(write.shown > self._get_time(loss.ops[1]) for group in groups for write in group.writes)

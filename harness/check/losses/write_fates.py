@@ -193,8 +193,8 @@ def _is_counted(write: Write, at_end: AtEnd) -> bool:
 
 def _apply_window(write: Write, at_end: AtEnd) -> Write:
     """Give a write the end of its loss's window, which also rests on the samples. No later fault can then explain it."""
-    ends_s = [loss.between_s[1] for loss in at_end.lost if loss.ops[0] <= write.ack.index <= loss.ops[1]]
-    missed_at = max(ends_s, default=-inf) * 1e9
+    losses = [loss for loss in at_end.lost if loss.ops[0] <= write.ack.index <= loss.ops[1]]
+    missed_at = max((loss.noticed_s for loss in losses), default=-inf) * 1e9
     # A deposed primary may go on losing writes after the first miss.
     return write._replace(missed_at=missed_at) if missed_at >= write.ack.time else write
 

@@ -129,10 +129,10 @@ def _describe_loss(loss: Loss, scene: Scene) -> Iterator[Row]:
         yield Row(f"Still returned by a read {_format_times(present, present, scene)}", "sb-placed", [(present, present)])
     if loss.count == 1:
         vanished = "Vanished"
-    elif missing < last:  # the others were not yet written
-        vanished = "Some of them vanished"
+    elif missing < last or loss.first_missed_s is not None:  # the others were not yet written
+        vanished, missing = "Some of them vanished", loss.first_missed_s or missing
     else:
-        vanished = "If they vanished at once, it was"
+        vanished, present = "If they vanished at once, it was", max(present, last)
     yield Row(f"{vanished} {_format_times(present, missing, scene)}", "sb-vanished", [(present, missing)])
     for shrink in loss.shrank[:MAX_SHRINKS]:
         drops = ", ".join(f"{node} went from {before:,} to {after:,} entries" for node, (before, after) in shrink.nodes.items())

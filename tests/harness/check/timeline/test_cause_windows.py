@@ -1,5 +1,7 @@
 """Only faults within a violation's window are blamed, by the headline, the table, the likely cause and known findings alike."""
 
+import re
+
 import pytest
 
 import splitbrain as sb
@@ -309,14 +311,14 @@ def test_a_loss_is_not_accepted_because_two_crashes_may_have_shared_it(tmp_path,
     assert sb.check(lose_across_crashes().store(tmp_path / "run"), max_loss=limit).results.valid == valid
 
 
-def lose_across_failovers(missed_at=14, second=(11, 13, 24), second_node="n2", shows_later_write=False):
+def lose_across_failovers(missed_at=14, second=(11, 13, 24), second_node="n2", shows_later_write=False, first_lost_s=3):
     """Return a run in which n1 and then n2 go on as deposed primaries, so that writes are lost from 3 to 24 s without a pause."""
     start, end, rejoined = second
     run = SimulatedRun().inject("partition", 3, 9, rejoins={"n1": 13.5}, **isolate("n1"))
     run.inject("partition", start, end, rejoins={second_node: rejoined}, **isolate(second_node))
     run.inject("pause", 20, 21, nodes=["n3"])
     run.emit(0, "primary-changed", primaries=["n1"]).emit(5, "primary-changed", before=["n1"], primaries=["n1", "n2"])
-    run.add_load(lambda at, node, *_: LOSE if 3 <= at < 24 and node == ("n1" if at < 13 else "n2") else None).finish()
+    run.add_load(lambda at, node, *_: LOSE if first_lost_s <= at < 24 and node == ("n1" if at < 13 else "n2") else None).finish()
     if missed_at:
         missing = [next(op.index for op in run.ops if (op.type, op.node) == ("ok", "n1") and op.time > to_ns(6))]
         began, ended = to_ns(missed_at), to_ns(missed_at + 0.1)
@@ -353,9 +355,36 @@ def test_a_fault_amid_the_losses_is_not_cleared_by_the_window_of_one_write(tmp_p
 def test_writes_are_not_said_to_be_missing_before_they_were_acknowledged(tmp_path):
     run = lose_across_failovers(second=(16, 17, 17), second_node="n3")
     results, parts = check(run.store(tmp_path / "run"))
-    assert parts["timeline"].endswith("; some were found missing at 14.1 s")
+    assert parts["timeline"].endswith("; some were found missing at 14.1 s, and the last at 33.2 s")
+    assert [(loss.first_missed_s, loss.between_s[1]) for loss in results.at_end[0].lost] == [(14.1, 33.2)]
     history, context = run.finish()
     lost = find_fates(Timeline(history, context.events), results.at_end).lost
     assert len(lost) == results.at_end[0].on_no_node and all(write.ack.time <= write.missed_at for write in lost)
     text = read_text(draw(results.anomalies[0], history, results))
     assert "Some of them vanished between" in text and "at once" not in text
+
+
+@pytest.mark.parametrize("limit", ["", "5s"])
+@pytest.mark.parametrize("second", [(11, 13, 18), (16, 17, 17), (16, 17, 21)])
+@pytest.mark.parametrize("second_node", ["n2", "n3"])
+def test_no_loss_is_dated_before_its_last_write(tmp_path, limit, second, second_node):
+    run = lose_across_failovers(second=second, second_node=second_node)
+    losses = sb.check(run.store(tmp_path / "run", max_loss=limit)).results.at_end[0].lost
+    assert losses and all(loss.acknowledged_s[1] <= loss.between_s[1] and loss.ops[1] <= loss.ops[3] for loss in losses)
+
+
+def test_a_failover_whose_losses_begin_late_does_not_answer_for_those_of_the_next(tmp_path):
+    run = lose_across_failovers(first_lost_s=4)
+    results, _ = check(run.store(tmp_path / "run"))
+    injections = [row.ops[0] for row in results.availability]
+    first, second = sorted(results.at_end[0].lost, key=lambda loss: loss.acknowledged_s)
+    assert [round(time) for time in (*first.acknowledged_s, *second.acknowledged_s)] == [4, 14, 14, 24]
+    assert [first.candidates[0], second.candidates[0]] == injections[:2]
+
+
+def test_the_picture_puts_no_common_moment_before_the_last_write(tmp_path):
+    run = lose_across_failovers()
+    results, _ = check(run.store(tmp_path / "run"))
+    text = read_text(draw(results.anomalies[0], run.finish()[0], results))
+    since_s = float(re.search(r"vanished at once, it was (?:between|at) ([\d.]+)", text)[1])
+    assert since_s >= min(loss.acknowledged_s[1] for loss in results.at_end[0].lost) - 0.05
