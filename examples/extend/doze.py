@@ -11,6 +11,7 @@ class Doze:
 
     name, effect, title = "doze", "pause", "a node is paused"
     consequences = (sb.Consequence.ISOLATES_NODE,)
+    impact = sb.Impact(state="paused", disconnects=True)
 
     def draw(self, rng, nodes, failover_s):  # random nodes and params, used if no schedule specifies them
         return rng.choice(["one", "primary-or-one"]), {}

@@ -7,7 +7,7 @@ from itertools import combinations
 from math import inf
 
 from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS
-from splitbrain.harness.check.timeline.primary_terms import TERM_BEGAN
+from splitbrain.harness.check.timeline.primary_polls import TERM_BEGAN
 from splitbrain.harness.core.fault_costs import FaultCost, Outage
 from splitbrain.harness.core.verdict import Loss
 from splitbrain.harness.run.watchers.primary_watcher import PRIMARIES_EVERY_S

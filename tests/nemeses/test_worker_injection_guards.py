@@ -12,6 +12,7 @@ from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.agent.undo import watchdog
 from splitbrain.nemeses.schedule import worker as worker_module
 from splitbrain.nemeses.schedule.worker import NemesisWorker
@@ -160,3 +161,8 @@ def test_the_agent_and_its_watchdog_each_close_the_others_ends_of_the_pipes(monk
     monkeypatch.setattr(watchdog, "os", system)
     assert watchdog.fork_agent() == kept
     assert system.close.mock_calls == [call(end) for end in closed]
+
+
+async def test_an_injection_records_its_impact(fault):
+    fault.get_impact = lambda params: Impact(state="down", crashes=True)
+    assert (await make_worker(fault).invoke(inject())).value["impact"] == {"state": "down", "crashes": True}

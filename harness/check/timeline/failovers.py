@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes
+from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes, get_struck_nodes
 from splitbrain.harness.check.timeline.primary_polls import Events, Polls
 
 GROUP_FAILOVER_EVENT = "group-failover"  # {"leaders": group -> its new leader}, for the groups that the polls do not follow
@@ -50,7 +50,8 @@ def find_failovers(polls: Polls, faults: Sequence[FaultInterval]) -> list[Failov
     # The old and the new primary both still claim the role at the end. That is a failover if a fault had hit the old one.
     earlier = [fault for fault in faults if fault.in_place and fault.start <= contested_since]
     if hit := settled & {node for fault in earlier for node in get_affected_nodes(fault.value)}:
-        failovers.append(Failover(contested_since, hit, polls.seen[-1].primaries - settled))
+        struck = hit & {node for fault in earlier for node in get_struck_nodes(fault.value)}  # a partition affects both sides
+        failovers.append(Failover(contested_since, struck or hit, polls.seen[-1].primaries - settled))
     return failovers
 
 

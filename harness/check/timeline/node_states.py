@@ -79,7 +79,7 @@ def find_states(faults: Sequence[FaultInterval], absences: dict[int, dict[str, A
 
 
 def _iter_periods(fault: FaultInterval, absences: dict[str, Absence], node_count: int) -> Iterator[StatePeriod]:
-    if fault.impact.state == NodeState.ISOLATED:  # a partial partition leaves each node some peers
+    if fault.impact.state == "isolated":  # a partial partition leaves each node some peers
         nodes = find_isolated(fault, node_count)
     else:
         nodes = sorted(get_affected_nodes(fault.value)) if fault.impact.state else []

@@ -79,7 +79,9 @@ class Polls:
     @property
     def has_promotion(self) -> bool:
         """Whether a node became primary, in another's place or beside it."""
-        return any(poll.primaries - self.seen[0].primaries or (self.is_overlap(poll) and not poll.is_before_faults) for poll in self.seen)
+        first = self.seen[0].primaries if self.seen else frozenset()
+        is_replaced = any(poll.primaries - first and first - poll.primaries for poll in self.seen)
+        return is_replaced or bool(self.list_overlaps())
 
     def is_overlap(self, poll: Poll) -> bool:
         """Return whether a poll found two claimants of one role."""

@@ -9,6 +9,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext, Otherwise
 from splitbrain.harness.check.jobs.case import Budget, Case, CheckRequest
 from splitbrain.harness.check.safeguards import assumptions
 from splitbrain.harness.check.safeguards.assumptions import annotate_assumptions, describe_guess, format_option
+from splitbrain.harness.check.timeline import timeline
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
@@ -165,7 +166,7 @@ def test_an_anomaly_may_rest_on_a_stricter_option_that_the_user_gave(asked, dema
     ],
 )
 def test_in_a_run_an_assumption_explains_only_what_came_before_the_first_fault(monkeypatch, is_run, option, fault, rests_on):
-    monkeypatch.setattr(assumptions, "fault_intervals", lambda history: [SimpleNamespace(**fault)] if history is HISTORY else None)
+    monkeypatch.setattr(timeline, "fault_intervals", lambda history: [SimpleNamespace(**fault)] if history is HISTORY else None)
     assert explain(invalid(stale(2, 5), lost(9)), {option: VALID}, is_run=is_run)[0] == rests_on
 
 
