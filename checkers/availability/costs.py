@@ -172,7 +172,9 @@ def _add_failover(cost: FaultCost, run: Run, writes: Service, probes: Probes, gr
     earlier = [term for term in run.terms if term.start <= window.start]
     if not earlier:  # the first primary that a poll shows is no new one
         return
-    former = run.list_primaries(window.start) or [max(earlier, key=lambda term: term.end or 0).node]
+    # A deposed primary may have kept its claim until then. If it is elected again, it takes over like any other node.
+    incumbents = set(run.list_primaries(window.start)) - run.timeline.find_deposed(window.start)
+    former = incumbents or {max(earlier, key=lambda term: term.end or 0).node}
     successors = [term for term in run.terms if window.start < term.start < window.end and term.node not in former]
     if not successors:
         return

@@ -42,8 +42,9 @@ def list_mismatches(run: Run) -> list[str]:
 
 
 def compare_verdict(run: Run, truth: Truth) -> Iterator[str]:
-    """A run is invalid exactly if writes were lost or a node never served again."""
-    if (run.results.valid is False) != bool(truth.lost or truth.stuck):
+    """A run finds a loss or a broken node exactly if there was one, and nothing else. The truth does not cover stale reads."""
+    expected = {kind for kind, is_true in (("lost-write", truth.lost), ("not-recovered", truth.stuck)) if is_true}
+    if set(run.results.broken) - {"stale-read"} != expected:
         yield f"it is {run.results.label} ({run.results.counts}), with {len(truth.lost)} lost writes and the stuck nodes {truth.stuck}"
 
 

@@ -11,10 +11,11 @@ from testkit.simulation.stores import Store
 
 FAULTS = ("kill", "stop", "pause", "partition", "partition", "power")
 SHAPES = ("split", "split", "split", "alone", "one-way")
-READS = ("-w", "reads=0.1", "--consistency", "eventual-consistency")  # a follower's answer may be stale
-TARGETS = ("primary-or-one", "primary-or-one", "one", "majority", "all")
+READS = ("-w", "reads=0.1")
+LOADS = ((), (), READS, (*READS, "--consistency", "eventual-consistency"))
+TARGETS = ("primary-or-one", "primary-or-one", "primary-or-one", "one", "majority", "all")
 SAFEGUARDS = ("waits_for_replicas", "syncs", "hands_over", "steps_down", "fences", "keeps_primary")
-MAX_FAULTS, MAX_FAULT_S, MAX_STAGGER_S = 5, 6.0, 7.0
+MAX_FAULTS, MAX_FAULT_S = 4, 6.0
 
 
 def draw_store(rng: Random) -> Store:
@@ -32,7 +33,7 @@ def draw_store(rng: Random) -> Store:
 
 
 def draw_lines(rng: Random, store: Store) -> list[dict[str, Any]]:
-    """Return the lines of a schedule. Almost half of the faults begin before the previous one has ended."""
+    """Return the lines of a schedule. A fault begins during the previous one, just after it, or later."""
     lines, at_s = [], rng.uniform(0.5, 1.5)
     for _ in range(rng.randint(1, MAX_FAULTS)):
         line = {"fault": rng.choice(FAULTS), "target": rng.choice(TARGETS), "at": round(at_s, 2)}
@@ -42,7 +43,8 @@ def draw_lines(rng: Random, store: Store) -> list[dict[str, Any]]:
         elif line["fault"] == "partition":  # "all" would leave nobody on the other side
             line |= {"shape": rng.choice(SHAPES), "target": line["target"].replace("all", "primary-or-one")}
         lines.append(line)
-        at_s += rng.uniform(0.1, MAX_STAGGER_S)
+        overlapping, close, apart = rng.uniform(0.05, line["for"]), line["for"] + rng.uniform(0, 1), line["for"] + rng.uniform(1, 4)
+        at_s += rng.choice([overlapping, close, apart])
     return lines
 
 
@@ -52,5 +54,4 @@ def play_random_run(folder: Path, seed: int) -> Run:
     store = draw_store(rng)
     lines = draw_lines(rng, store)
     seconds = max(line["at"] + line["for"] for line in lines) + 1
-    words = READS if rng.random() < 0.3 else ()
-    return play(folder, store, lines, round(seconds, 2), "--healthy", "2", *words, seed=seed)
+    return play(folder, store, lines, round(seconds, 2), "--healthy", "2", *rng.choice(LOADS), seed=seed)

@@ -101,6 +101,14 @@ class Timeline:
         """Return the nodes that were primary at this time, the newest last. A node that was down or paused is none of them."""
         return list_primaries_at(self.terms, time)
 
+    def find_deposed(self, time: int) -> frozenset[str]:
+        """Return the nodes that had lost the role by this time, and not regained it. They may still have claimed it."""
+        deposed = frozenset[str]()
+        for failover in self.failovers:
+            if failover.time <= time:
+                deposed = (deposed | failover.old) - failover.new
+        return deposed
+
     def list_hit_primaries(self, fault: FaultInterval) -> list[str]:
         """Return the nodes that a fault affected and that were primaries when it began."""
         return sorted(get_affected_nodes(fault.value).intersection(self.list_primaries_at(fault.start)))

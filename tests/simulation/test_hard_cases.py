@@ -1,0 +1,39 @@
+"""Schedules whose results are easy to get wrong."""
+
+import pytest
+
+from testkit.simulation.comparison import list_mismatches
+from testkit.simulation.running import play
+from testkit.simulation.stores import Store
+
+SPLITTING = Store(waits_for_replicas=False, steps_down=False)
+
+
+def hit_primary(fault, at_s, for_s):
+    return {"fault": fault, "target": "primary", "at": at_s, "for": for_s}
+
+
+@pytest.mark.parametrize("names_shards", [True, False])
+def test_a_shard_that_misses_the_first_poll_is_no_second_primary(tmp_path, names_shards):
+    store = Store(shards=2, names_shards=names_shards, misses_first_poll=True)
+    run = play(tmp_path, store, [{"fault": "stop", "target": "one-replica", "at": 1, "for": 1}], 3, "--healthy", "2")
+    assert run.results.several_primaries == []
+    assert list_mismatches(run) == []
+
+
+@pytest.fixture(scope="module")
+def two_isolations(tmp_path_factory):
+    """n1 and then n2 go on as deposed primaries, so writes are lost without a pause. A read misses the first ones meanwhile."""
+    lines = [hit_primary("partition", 1, 4), hit_primary("partition", 5.5, 4)]
+    return play(tmp_path_factory.mktemp("run"), SPLITTING, lines, 11, "--healthy", "2", "-w", "reads=0.1")
+
+
+def test_no_write_is_said_to_be_missing_before_it_was_acknowledged(two_isolations):
+    losses = two_isolations.results.at_end[0].lost
+    assert losses and all(loss.acknowledged_s[1] <= loss.between_s[1] for loss in losses)
+    assert list_mismatches(two_isolations) == []
+
+
+def test_a_primary_that_has_only_just_stepped_down_can_take_over_again(two_isolations):
+    assert [term.node for term in two_isolations.truth.terms] == ["n1", "n2", "n1"]
+    assert [cost.new_primary for cost in two_isolations.results.availability] == ["n2", "n1"]
