@@ -19,8 +19,7 @@ from testkit.simulation.truth import LostWrite, Period, Truth
 ROUNDING_S = 0.011  # results give some times in hundredths of a second
 TENTHS_S = 0.1  # and the beginning and the end of several primaries in tenths
 POLL_S = PRIMARIES_EVERY_S + ROUNDING_S  # a run learns of a change of roles only with its next poll
-# Clients see an outage late, since they send a request only now and then. If all hang on a paused node, that lasts until they time out.
-SURELY_SEEN_S = MIN_OUTAGE_NS / 1e9 + 2.0
+MIN_OUTAGE_S = MIN_OUTAGE_NS / 1e9  # a run reports no shorter outage
 
 
 def list_mismatches(run: Run) -> list[str]:
@@ -30,6 +29,7 @@ def list_mismatches(run: Run) -> list[str]:
         compare_losses,
         compare_blame,
         compare_moments,
+        compare_lost_seconds,
         compare_fixes,
         compare_downtime,
         compare_rejoins,
@@ -85,6 +85,29 @@ def compare_moments(run: Run, truth: Truth) -> Iterator[str]:
             yield f"writes that were gone at {gone_s:.3f} s are said to have disappeared after {earliest_s} s"
 
 
+def compare_lost_seconds(run: Run, truth: Truth) -> Iterator[str]:
+    """Unless a row is in doubt, its loss begins with its first lost write, and is not understated: --max-loss rests on that."""
+    for cost in run.results.availability:
+        times = [write.acknowledged_s for write in truth.lost if write.faults == cost.ops]
+        if len(cost.ops) != 1 or not times or cost.lost_in_doubt or cost.maybe_lost or cost.lost != len(times):
+            continue
+        if cost.lost_from_s is None or abs(cost.lost_from_s - min(times)) > ROUNDING_S:
+            yield f"{cost.fault}: its loss is said to begin at {cost.lost_from_s} s, and truly did at {min(times):.3f} s"
+        longest_s = max(burst[-1] - burst[0] for burst in _split_at_pauses(times))
+        if cost.loss_s is not None and cost.loss_s + ROUNDING_S < longest_s:
+            yield f"{cost.fault}: it is said to have lost {cost.loss_s} s of writes, and truly lost {longest_s:.3f} s in a row"
+
+
+def _split_at_pauses(times: list[float]) -> list[list[float]]:
+    """Divide ascending times wherever an outage may lie between them, since that does not count."""
+    bursts = [[times[0]]]
+    for time in times[1:]:
+        if time - bursts[-1][-1] >= MIN_OUTAGE_S:
+            bursts.append([])
+        bursts[-1].append(time)
+    return bursts
+
+
 def _select_writes(truth: Truth, loss: Loss) -> list[LostWrite]:
     first_s, last_s = loss.acknowledged_s
     return [write for write in truth.lost if first_s - ROUNDING_S <= write.acknowledged_s <= last_s + ROUNDING_S]
@@ -108,17 +131,18 @@ def compare_rejoins(run: Run, truth: Truth) -> Iterator[str]:
 
 
 def compare_downtime(run: Run, truth: Truth) -> Iterator[str]:
-    """Each figure is right within the precision that it states itself, and no long outage goes unreported."""
-    reported = [(cost, cost.writes) for cost in run.results.availability if cost.writes is not None and cost.writes.down_s]
+    """Each figure is right within the precision that it states itself, and no outage is longer than its faults' figure allows."""
+    reported = [(cost, cost.writes) for cost in run.results.availability if cost.writes is not None]
     for cost, outage in reported:
         true_s = _measure_true_outage(truth, outage)
         if abs(outage.down_s - true_s) > outage.precision_s + ROUNDING_S:
             yield f"{cost.fault}: down for {outage.down_s} ± {outage.precision_s} s from {outage.from_s} s, truly {true_s:.3f} s"
     for period in truth.outages:
-        if period.to_s is not None and period.to_s - period.from_s >= SURELY_SEEN_S:
-            longest_s = max((outage.down_s + outage.precision_s for cost, outage in reported if _covers(cost, outage, period)), default=0)
-            if longest_s + ROUNDING_S < period.to_s - period.from_s:
-                yield f"writes were down from {period.from_s:.3f} to {period.to_s:.3f} s, but its faults cost at most {longest_s:.3f} s"
+        if period.to_s is None:  # it has no length, but then the run has a stuck node
+            continue
+        longest_s = max((outage.down_s + outage.precision_s for cost, outage in reported if _covers(cost, outage, period)), default=0)
+        if period.to_s - period.from_s > max(longest_s, MIN_OUTAGE_S) + ROUNDING_S:
+            yield f"writes were down from {period.from_s:.3f} to {period.to_s:.3f} s, but its faults cost at most {longest_s:.3f} s"
 
 
 def _measure_true_outage(truth: Truth, outage: Outage) -> float:

@@ -150,7 +150,8 @@ class World:
         update_periods(self._truth.absences, absences, now_s)
         update_periods(self._truth.terms, terms, now_s)
         update_periods(self._truth.claims, claims, now_s)
-        update_periods(self._truth.outages, {(number, "") for number, shard in shards if not self._is_writable(shard)}, now_s)
+        loaded = shards if self.store.names_shards else shards[:1]  # otherwise the run has no key in the others
+        update_periods(self._truth.outages, {(number, "") for number, shard in loaded if not self._is_writable(shard)}, now_s)
 
     def _is_writable(self, shard: Shard) -> bool:
         entries = [server for server in self.servers.values() if server is not self.controller and self.conditions.is_awake(server)]

@@ -4,6 +4,8 @@ import pytest
 
 from testkit.simulation.comparison import list_mismatches
 from testkit.simulation.random_runs import play_random_run
+from testkit.simulation.running import play
+from testkit.simulation.stores import Store
 
 QUICK_SEEDS, SLOW_SEEDS = range(10), range(10, 130)
 
@@ -14,7 +16,8 @@ def test_the_results_are_true(tmp_path, seed):
 
 
 def test_a_seed_repeats_exactly(tmp_path):
-    first, second = (play_random_run(tmp_path / name, seed=3) for name in ("first", "second"))
+    store, lines = Store(waits_for_replicas=False), [{"fault": "partition", "target": "primary", "at": "1s..2s", "for": "3s..4s"}]
+    first, second = (play(tmp_path / name, store, lines, 6, "--healthy", "1") for name in ("first", "second"))
     assert first.truth == second.truth
     assert first.truth.lost
     assert first.results.availability == second.results.availability
