@@ -4,10 +4,12 @@ import contextlib
 import json
 import subprocess
 import time
+from collections.abc import Callable
 from typing import NamedTuple
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.testing.compose import ComposeProjects
+from testkit.harness import copies
 from testkit.harness.docker_target import Echo
 
 SUBNET = "198.19.231"
@@ -26,11 +28,19 @@ http = '''POST /api/v2/silences {"matchers": [{"name": "k", "value": "{key}", "i
 class OwnedSystem(NamedTuple):
     """A system. The shell command `write` stores the word "precious", and `read` prints it along with the members."""
 
-    packages: str
+    prepare_image: Callable[[], str]
     commands: list[str]
     write: str
     read: str
     file: str = ""
+
+
+def _build_image(name, packages):
+    image = f"splitbrain-test-owned-{name}"
+    DockerCluster.prepare(Echo({}), False, print)  # this makes the base image
+    recipe = f"FROM debian:bookworm-slim\nRUN apt-get update && apt-get install -y --no-install-recommends {packages}"
+    subprocess.run(["docker", "build", "-q", "-t", image, "-"], input=recipe, text=True, check=True, capture_output=True)
+    return image
 
 
 def _format_etcd_command(number):
@@ -46,16 +56,16 @@ _PEERS += " --cluster.pushpull-interval=3s"  # by default, a node needs a minute
 _AMTOOL = "amtool --alertmanager.url=http://127.0.0.1:9093"
 SYSTEMS = {
     "redis": OwnedSystem(
-        "redis-server", ["redis-server --protected-mode no --save ''"], "redis-cli set cart precious", "redis-cli get cart"
+        copies.prepare_image, ["redis-server --protected-mode no --save ''"], "redis-cli set cart precious", "redis-cli get cart"
     ),
     "etcd": OwnedSystem(
-        "etcd-server etcd-client",
+        lambda: _build_image("etcd", "etcd-server etcd-client"),
         [_format_etcd_command(each) for each in MEMBERS],
         "etcdctl endpoint health --cluster && ! etcdctl member list | grep ', ,' && etcdctl put cart precious",
         "etcdctl get cart && etcdctl member list",
     ),
     "alertmanager": OwnedSystem(
-        "prometheus-alertmanager",
+        lambda: _build_image("alertmanager", "prometheus-alertmanager"),
         [f"prometheus-alertmanager --storage.path=/data --cluster.listen-address=0.0.0.0:9094 {_PEERS}"] * len(MEMBERS),
         f"{_AMTOOL} -o extended cluster show | grep -c :9094 | grep 3 && {_AMTOOL} silence add cart=1 -a owner -c precious -d 24h",
         f"{_AMTOOL} silence query cart=1 && {_AMTOOL} -o extended cluster show | grep :9094 | sort",
@@ -89,10 +99,8 @@ def _retry(container, command, expected="", limit_s=20):
 @contextlib.contextmanager
 def start_owned_system(name, folder):
     """Start one of SYSTEMS with its owner's data, and yield it."""
-    system, image, projects = SYSTEMS[name], f"splitbrain-test-owned-{name}", ComposeProjects()
-    DockerCluster.prepare(Echo({}), False, print)  # this makes the base image
-    recipe = f"FROM debian:bookworm-slim\nRUN apt-get update && apt-get install -y --no-install-recommends {system.packages}"
-    subprocess.run(["docker", "build", "-q", "-t", image, "-"], input=recipe, text=True, check=True, capture_output=True)
+    system, projects = SYSTEMS[name], ComposeProjects()
+    image = system.prepare_image()
     services = {}
     for number, command in enumerate(system.commands, 1):
         address = {"default": {"ipv4_address": f"{SUBNET}.1{number}"}}

@@ -1,5 +1,7 @@
 """Maelstrom nodes run through its command line: correct nodes pass, and faulty ones are caught."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from splitbrain.harness.store.messages import read_messages
@@ -30,11 +32,14 @@ def test_a_topology_connects_all_nodes_both_ways(name, count):
 @pytest.mark.slow
 def test_a_naive_broadcast_loses_messages_in_a_partition_and_a_careful_one_does_not(tmp_path):
     cut = ["--node-count", 3, "--time-limit", 6, "--rate", 60, "--nemesis", "partition", "--nemesis-interval", 2]
-    code, results, folder = run(tmp_path / "naive", "broadcast", EXAMPLES / "broadcast_lossy.py", *cut)
+    with ThreadPoolExecutor() as pool:  # both mostly wait
+        naive = pool.submit(run, tmp_path / "naive", "broadcast", EXAMPLES / "broadcast_lossy.py", *cut)
+        careful = pool.submit(run, tmp_path / "careful", "broadcast", EXAMPLES / "broadcast.js", *cut)
+    code, results, folder = naive.result()
     assert (code, results["valid"]) == (1, False) and results["counts"]["lost-write"]
     lost = [each for each in read_messages(folder / "messages.jsonl") if each.lost == "cut"]
     assert lost and {each.src for each in lost} <= {"n0", "n1", "n2"}
-    code, results, _ = run(tmp_path / "careful", "broadcast", EXAMPLES / "broadcast.js", *cut)
+    code, results, _ = careful.result()
     assert (code, results["valid"]) == (0, True), results["reason"]
     figures = results["checkers"]["messages"]["facts"]
     assert figures["messages_per_op"] > 0.5 and figures["latency_ms"]["median"] < 100 and figures["spread_ms"]["max"] > 0
