@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import io
 import json
 import multiprocessing
+import tempfile
 from collections.abc import Sequence
 from concurrent.futures import ProcessPoolExecutor
+from pathlib import Path
 from typing import NamedTuple
 
 from splitbrain.harness.cli.main import main
@@ -26,11 +27,17 @@ class Finished(NamedTuple):
 
 def call(*words: object) -> Finished:
     """Execute any command of Splitbrain in this process, in virtual time."""
-    stdout_bytes, stderr = io.BytesIO(), io.StringIO()
-    stdout = io.TextIOWrapper(stdout_bytes, encoding="utf-8", write_through=True)  # --json writes bytes
-    with clock.use(VirtualClock()), contextlib.redirect_stdout(stdout), contextlib.redirect_stderr(stderr):
-        exit_code = main([str(word) for word in words])
-    return Finished(exit_code, stdout_bytes.getvalue().decode(), stderr.getvalue())
+    with tempfile.TemporaryDirectory() as folder:
+        out, err = Path(folder, "stdout"), Path(folder, "stderr")  # files, since the run's forked process prints too
+        with (
+            out.open("a", buffering=1) as stdout,
+            err.open("a", buffering=1) as stderr,
+            contextlib.redirect_stdout(stdout),
+            contextlib.redirect_stderr(stderr),
+            clock.use(VirtualClock()),
+        ):
+            exit_code = main([str(word) for word in words])
+        return Finished(exit_code, out.read_text(), err.read_text())
 
 
 def run_series(*words: object, jobs: int = 1) -> Finished:

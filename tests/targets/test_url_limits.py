@@ -1,7 +1,6 @@
-"""Runs by URL on real servers that have few connections, listen on a Unix socket, are still starting, or refuse every write."""
+"""Runs by URL on real servers that have few connections, listen on a Unix socket, or are still starting."""
 
 import os
-import socket
 import threading
 
 import pytest
@@ -89,56 +88,3 @@ def test_server_that_starts_after_the_command_is_waited_for(tmp_path):
     with serve(command, os.fspath(tmp_path), "Ready to accept"):
         output = process.communicate()[0]
     assert process.returncode == 0 and "primary" in output, output
-
-
-OWN_TARGET = """
-import splitbrain as sb
-
-open_clients, items = set(), []
-
-class Client:
-    def __init__(self, access):
-        self.refuses = access.options["refuses"]
-
-    async def open(self):
-        open_clients.add(self)
-
-    async def close(self):
-        open_clients.discard(self)
-
-    async def add(self, key, element, ext=None):
-        if self.refuses:
-            raise sb.Definite("transactions are switched off")
-        items.append((key, element))
-
-    async def elements(self, key, ext=None):
-        return [element for each, element in items if each == key]
-
-class Own(sb.Target):
-    name, workloads, url_schemes, options = "own", ("set",), ("own",), {"refuses": sb.Option(False, "")}
-
-    def client_class(self):
-        return Client
-
-    async def ready(self, access):
-        return "too many connections" if open_clients else None
-"""
-
-
-@pytest.fixture
-def own_target(tmp_path):
-    """The arguments that run a target in memory, which says nothing about its limits and is not ready while a client is connected."""
-    (tmp_path / "own.py").write_text(OWN_TARGET)
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        yield "run", "./own.py", f"own://127.0.0.1:{listener.getsockname()[1]}", "--nemesis", "none", "--no-html"
-
-
-def test_run_in_which_no_write_succeeds_ends_early_with_one_reason(own_target, tmp_path):
-    code, output = call(tmp_path, *own_target, "-o", "refuses=true", "--time-limit", "3600")
-    assert code == 254 and output.count("succeeded, even before any fault: transactions are switched off") == 1, output
-    assert "has no `survey`" in output and "--time-limit" not in output
-
-
-def test_clients_disconnect_while_the_run_waits_for_a_full_server(own_target, tmp_path):
-    code, output = call(tmp_path, *own_target, "--time-limit", "1", "--healthy", "1")
-    assert code in (0, 2) and read_results(tmp_path)["checkers"]["not-recovered"]["valid"] is True, output

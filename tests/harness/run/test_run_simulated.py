@@ -28,8 +28,8 @@ def test_a_partition_gives_the_right_verdict(is_safe, tmp_path):
 
 @pytest.mark.parametrize("syncs", [False, True])
 @pytest.mark.parametrize("nodes", [1, 3])
-def test_the_default_faults_lose_writes_unless_they_are_synced(nodes, syncs, tmp_path):
-    finished = run(tmp_path, Store(nodes=nodes, syncs=syncs), "--nemesis", "default", "--healthy", "2", "--time-limit", "60")
+def test_a_power_cut_loses_writes_unless_they_are_synced(nodes, syncs, tmp_path):
+    finished = run(tmp_path, Store(nodes=nodes, syncs=syncs), "--schedule", "blackout", "--healthy", "2", "--time-limit", "20")
     results = read_results(finished)
     assert results["valid"] is syncs, results["reason"]
     assert bool(finished.truth.lost) is not syncs
