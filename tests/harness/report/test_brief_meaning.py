@@ -9,6 +9,7 @@ import pytest
 from splitbrain.harness.check.crash_sweep import convert_sweep
 from splitbrain.harness.check.scenarios.verdict import check_trials
 from splitbrain.harness.check.timeline.intervals import FaultInterval, list_fault_labels
+from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.sweep import Coverage
 from splitbrain.harness.report import brief
 from splitbrain.harness.report.junit import write_junit
@@ -48,7 +49,9 @@ def test_confirmed_finding_leads_and_the_others_say_that_they_are_not():
 
 
 def test_fault_that_had_lapsed_is_not_said_to_have_cut_a_node_off():
-    fault = FaultInterval("partition", 0, 0, 1, 0, 1, True, False, False, {"pairs": [["n1", "n2"], ["n2", "n1"]]}, "")
+    fault = FaultInterval(
+        "partition", 0, 0, 1, 0, 1, True, False, False, {"pairs": [["n1", "n2"], ["n2", "n1"]]}, "", impact=Impact(state="isolated")
+    )
     assert list_fault_labels(fault, 2)[0] == "n1 cut off from n2"
     assert list_fault_labels(fault._replace(unverified="traffic bypassed it"), 2) == ["not verified"]
 
