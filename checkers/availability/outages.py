@@ -43,6 +43,7 @@ class Observation(NamedTuple):
     max_backoff            how long a request may have waited in the harness after a refused connection
     sparse_prefix          if not empty, the keys that begin with it were asked for only now and then
     silences               node -> when it was certainly paused or dead
+    shard_keys             a key of each shard, if the target names its shards
     """
 
     first_fault: int
@@ -51,6 +52,7 @@ class Observation(NamedTuple):
     max_backoff: int
     sparse_prefix: str = ""
     silences: Mapping[str, Sequence[Span]] = {}
+    shard_keys: frozenset[str] = frozenset()
 
 
 class Measured(NamedTuple):
@@ -302,7 +304,24 @@ class Service:
         return {node: self.members[nodes == node] for node in self._silences}
 
     def measure_longest_gap(self, span: Span, lifted: int) -> int:
-        """Return the longest time without a success within the span, until both the load and the faults (`lifted`) have ended."""
-        first, last = np.searchsorted(self.served_at, span)
-        edges = np.concatenate(([span.start], self.served_at[first:last], [min(span.end, max(lifted, int(self._starts[-1])))]))
-        return int(np.diff(edges).max(initial=0))
+        """Return the longest time without a success within the span, until both the load and the faults (`lifted`) have ended.
+
+        Each shard counts by itself: the successes of the others hide an outage that is too short for `partial.py` to prove.
+        """
+        end = min(span.end, max(lifted, int(self._starts[-1])))
+        longest = 0
+        for served_at in (self.served_at, *self._served_at_by_shard):
+            first, last = np.searchsorted(served_at, span)
+            edges = np.concatenate(([span.start], served_at[first:last], [end]))
+            longest = max(longest, int(np.diff(edges).max(initial=0)))
+        return longest
+
+    @cached_property
+    def _served_at_by_shard(self) -> list[Ints]:
+        """The times of the successes on each shard's key. A load that does not use those keys has none."""
+        if not self.observation.shard_keys:
+            return []
+        uses = self.requests.list_key_uses()
+        used = np.unique(uses.key[self.is_member[uses.request]]).tolist()
+        keys = [key for key in used if self.requests.name_key(key) in self.observation.shard_keys]
+        return [self.served_at[np.isin(self.served, uses.request[uses.key == key])] for key in keys]

@@ -45,6 +45,7 @@ class Run:
             max_backoff=round(self.get_field("backoff", "max_s", DEFAULT_BACKOFF_S) * SECOND),
             sparse_prefix=str(self.get_field("sparse-keys", "prefix", "")),
             silences=list_silences(self.timeline.states),
+            shard_keys=frozenset(str(shard.get("key")) for shard in self.get_field("shards", "shards", ())),
         )
 
     @cached_property

@@ -37,3 +37,11 @@ def test_no_write_is_said_to_be_missing_before_it_was_acknowledged(two_isolation
 def test_a_primary_that_has_only_just_stepped_down_can_take_over_again(two_isolations):
     assert [term.node for term in two_isolations.truth.terms] == ["n1", "n2", "n1"]
     assert [cost.new_primary for cost in two_isolations.results.availability] == ["n2", "n1"]
+
+
+def test_another_shard_does_not_hide_a_short_outage(tmp_path):
+    run = play(tmp_path, Store(shards=2), [hit_primary("pause", 1.47, 0.43)], 3, "--healthy", "2", "--max-outage", "0.3s", seed=19)
+    (outage,) = run.truth.outages
+    assert outage.to_s - outage.from_s > 0.3
+    assert run.results.valid is not True
+    assert list_mismatches(run) == []
