@@ -12,6 +12,7 @@ from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.points import CallPattern
 from splitbrain.harness.core.sweep import Coverage
 from splitbrain.harness.experiments import crash_sweep
+from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.harness.store.crashes import (
     LOG_FILE,
@@ -62,7 +63,7 @@ def sweep(tmp_path, monkeypatch):
     monkeypatch.setattr(
         crash_sweep, "read_history", lambda path: SimpleNamespace(of_nemesis=lambda: {"history.jsonl": sweep.ops}[path.name])
     )
-    monkeypatch.setattr(crash_sweep, "set_up", lambda plan, settings: SimpleNamespace(plan=plan))
+    monkeypatch.setattr(crash_sweep, "set_up", lambda plan, settings: Setup(plan, None, None, {}, None, []))
     monkeypatch.setattr(crash_sweep.HistoryRun, "__init__", lambda self, setup, quiet: setattr(self, "setup", setup))
     for name in ("check_sweep", "make_report", "write_files"):
         monkeypatch.setattr(crash_sweep, name, MagicMock())
