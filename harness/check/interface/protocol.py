@@ -145,9 +145,9 @@ class CheckContext(msgspec.Struct, dict=True):
     max_loss: str = ""
 
     def get_timeline(self, history: History) -> Timeline:
-        """Return the run's faults, primaries and node states. It is built once, and again only for another history."""
+        """Return the run's faults, primaries and node states. It is built once, and again only for other ops or events."""
         timeline: Timeline | None = vars(self).get("_timeline")
-        if timeline is None or timeline.history is not history or timeline.events is not self.events:
+        if timeline is None or not timeline.is_built_from(history, self.events):
             timeline = vars(self)["_timeline"] = Timeline(history, self.events, self.nodes)
         return timeline
 

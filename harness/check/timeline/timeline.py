@@ -28,9 +28,14 @@ class Timeline:
 
     def __init__(self, history: History, events: Events = (), nodes: Sequence[str] = ()) -> None:
         self.history, self.events = history, events
+        self._event_count = len(events)
         nodes_event = find_nodes_event(events)
         self.roles: Mapping[str, str] = nodes_event.get("roles") or dict.fromkeys(nodes_event.get("nodes", nodes), "")
         self.serving: Collection[str] = nodes_event.get("serving", ())
+
+    def is_built_from(self, history: History, events: Events) -> bool:
+        """Return whether it describes this very history and these events, and no event has been added since."""
+        return history is self.history and events is self.events and len(events) == self._event_count
 
     def warm(self) -> None:
         """Compute the parts before the checkers are forked, so that they share them."""
