@@ -10,6 +10,7 @@ import msgspec
 import pytest
 
 import splitbrain as sb
+from splitbrain.checkers.stored_values import StoredValues
 from splitbrain.harness.check.checking import check_run
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.check.known.key_facts import locate_anomaly
@@ -237,3 +238,21 @@ def test_only_the_timeline_decodes_primaries_and_faults():
     sources = {file: file.read_text() for file in files if file.parent != ROOT / "harness/check/timeline"}
     mentions = {file: source for file, source in sources.items() if any(word in source for word in TIMELINE_EVENTS | DECODERS)}
     assert sources and not {file: found for file, source in mentions.items() if (found := list_decoders(source))}, "ask the Timeline"
+
+
+@pytest.mark.parametrize(
+    ("kinds", "valid"), [("kill", False), ("restart", False), ("pause", True), ("kill disk_eio", True), ("kill delay", False)]
+)
+def test_a_store_must_be_readable_after_any_crash_unless_its_disk_fails(kinds, valid):
+    run = SimulatedRun()
+    for position, kind in enumerate(kinds.split()):
+        run.inject(kind, 3 + 2 * position, 4 + 2 * position, nodes=["n1"])
+    run.add_call(10, 11, 0, "read", None, "n1", type_="fail")
+    run.ops[-1].ext = {"unreadable": "it is corrupt"}
+    assert StoredValues().check(*run.finish()).valid is valid
+
+
+@pytest.mark.parametrize(("nodes", "count"), [(["n1"], 1), (NODES, 0)])
+def test_deleted_pods_were_certainly_all_down_only_if_there_is_one(nodes, count):
+    run = SimulatedRun().emit(0, "nodes", nodes=nodes).inject("delete", 3, 4, nodes=nodes, over=True)
+    assert len(build(run).all_down) == count
