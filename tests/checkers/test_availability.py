@@ -257,6 +257,14 @@ def test_the_clients_timeout_does_not_break_a_limit():
     assert (verdict.valid, row.writes.down_s) == ("unknown", near(4))
 
 
+def test_a_shard_that_was_away_during_the_failover_of_another_has_no_new_primary_when_it_restarts():
+    run = SimulatedRun().inject("kill", 5, 8, nodes=["n1", "n3"]).inject("kill", 15, 18, nodes=["n3"])
+    for at_s, nodes in ((0, "n1 n3"), (7, "n2"), (9, "n2 n3"), (15.5, "n2"), (19, "n2 n3")):
+        run.emit(at_s, "primary-changed", primaries=nodes.split())
+    _, costs = check(run.add_load(down(5, 7), rate=10))
+    assert [cost.new_primary for cost in costs] == ["n2", ""]
+
+
 def test_the_failover_and_the_rejoin_are_timed():
     run = SimulatedRun().inject("partition", 5, 15, rejoins={"n1": 19, "n2": 15.1}, **isolate("n1"))
     run.emit(0, "primary-changed", primaries=["n1"]).emit(9.6, "primary-changed", primaries=["n2"], unseen_s=4)

@@ -6,7 +6,7 @@ down for a while.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes, get_struck_nodes
@@ -53,6 +53,18 @@ def find_failovers(polls: Polls, faults: Sequence[FaultInterval]) -> list[Failov
         struck = hit & {node for fault in earlier for node in get_struck_nodes(fault.value)}  # a partition affects both sides
         failovers.append(Failover(contested_since, struck or hit, polls.seen[-1].primaries - settled))
     return failovers
+
+
+def iter_deposed(polls: Polls, failovers: Sequence[Failover]) -> Iterator[frozenset[str]]:
+    """Yield, for each poll, the nodes that had lost the role by then, and not regained it."""
+    by_time = {failover.time: failover for failover in failovers}
+    deposed = frozenset[str]()
+    for poll in polls.seen:
+        if not polls.is_overlap(poll):  # a shard's primary may only have been away while another one was replaced
+            deposed -= poll.primaries
+        if (failover := by_time.get(poll.time)) is not None:
+            deposed = (deposed | failover.old) - failover.new
+        yield deposed
 
 
 def read_group_failovers(events: Events) -> list[int]:

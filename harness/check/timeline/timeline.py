@@ -6,13 +6,14 @@ the answers that depend on it. Times are in ns since the start of the run.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 
 from splitbrain.harness.check.timeline.downtimes import find_downtimes
 from splitbrain.harness.check.timeline.episodes import Play, list_plays
-from splitbrain.harness.check.timeline.failovers import Failover, find_failovers, read_group_failovers
+from splitbrain.harness.check.timeline.failovers import Failover, find_failovers, iter_deposed, read_group_failovers
 from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals, get_affected_nodes
 from splitbrain.harness.check.timeline.node_states import Absence, NodeState, StatePeriod, find_states, read_absences
 from splitbrain.harness.check.timeline.primary_polls import Events, Polls, Term
@@ -108,11 +109,12 @@ class Timeline:
 
     def find_deposed(self, time: int) -> frozenset[str]:
         """Return the nodes that had lost the role by this time, and not regained it. They may still have claimed it."""
-        deposed = frozenset[str]()
-        for failover in self.failovers:
-            if failover.time <= time:
-                deposed = (deposed | failover.old) - failover.new
-        return deposed
+        count = bisect_right(self.polls.seen, time, key=lambda poll: poll.time)
+        return self._deposed_by_poll[count - 1] if count else frozenset()
+
+    @cached_property
+    def _deposed_by_poll(self) -> list[frozenset[str]]:
+        return list(iter_deposed(self.polls, self.failovers))
 
     def list_hit_primaries(self, fault: FaultInterval) -> list[str]:
         """Return the nodes that a fault affected and that were primaries when it began."""
