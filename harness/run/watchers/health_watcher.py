@@ -18,6 +18,8 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
+from msgspec.structs import replace
+
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.node_roles import list_data_nodes, make_target_site
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
@@ -236,8 +238,15 @@ class HealthWatcher:
             containers = await cluster.read_containers()
         except (SplitbrainError, OSError):
             return []
-        detected = [node.name for node in cluster.nodes if node.instance is not None and node.name in containers]
-        return [node for node in detected if target.recognise(containers[node]) is None]
+        serverless = []
+        for node in cluster.nodes:
+            if node.instance is None or (container := containers.get(node.name)) is None:
+                continue
+            # A server may be running without listening yet, so a target that knows it only by its port cannot tell.
+            ports = (*container.ports, *target.ports.values(), *node.instance.ports.values())
+            if target.recognise(replace(container, ports=ports)) is None:
+                serverless.append(node.name)
+        return serverless
 
     def _record_stuck(self, node: str, error: RepeatedError) -> None:
         fields = {"node": node, "line": error.line, "says": self._describe(node, error), "of": self._absent[node].after}

@@ -22,6 +22,7 @@ NOT_EMPTY = 'pg_basebackup: error: directory "/data" exists but is not empty'
 EPISODE = '[[episode]]\nschedule = "cut.toml"\n'
 MANY_CUTS = '[[line]]\nevery = 2\nfor = 1\nfault = "partition"\ntarget = "n1"\n'
 SERVER = Instance("plain")
+PORT = 7000
 COPY = {"compose_files": ["compose.yaml"]}
 
 
@@ -41,7 +42,8 @@ def run_with_absence(
 
         @classmethod
         def recognise(cls, container):
-            return SERVER if ("server",) in container.processes else None
+            is_server = ("server",) in container.processes or PORT in container.ports
+            return SERVER if is_server else None
 
     class Refused(Client):
         async def open(self):
@@ -140,6 +142,18 @@ def test_overload_does_not_excuse_a_script_that_loops_without_a_server(tmp_path,
     verdict = run_with_absence(tmp_path, lines, then=attach).check("not-recovered")
     assert verdict.valid == valid
     assert [anomaly.witness["line"].endswith(lines[0]) for anomaly in verdict.anomalies] == ([True] if valid is False else [])
+
+
+def test_a_server_that_is_known_only_by_its_port_may_be_running_without_listening(tmp_path):
+    async def read_containers():
+        return {"n1": Container(name="n1", processes=(("own-store",),))}
+
+    async def attach(run):
+        run.cluster.nodes[0] = Node("n1", 0, instance=Instance("plain", ports={"client": PORT}))
+        run.cluster.read_containers = read_containers
+        await report_overload(run)
+
+    assert run_with_absence(tmp_path, ["merging segments"], then=attach).check("not-recovered").valid == "unknown"
 
 
 def test_a_silent_node_is_reported_with_the_first_fault_that_it_did_not_survive(tmp_path):
