@@ -199,6 +199,9 @@ def _find_first_probe(probes: Probes, outage: Outage, seen_at: int) -> int | Non
 def _find_first_service(run: Run, writes: Service, group: Group, node: str, seen_at: int) -> int | None:
     """Return when a node that a poll first showed as primary at `seen_at` served its first write, or None if it never did."""
     outages = [each for each in group.outages if each.kind == writes.kind and each.gap.start <= seen_at <= each.gap.end + MAX_POLL_DELAY_NS]
+    # An outage that ended before the poll may have been ended by the old primary, if that came back first.
+    returns = [term.start for term in run.terms if term.node != node and term.start < seen_at]
+    outages = [each for each in outages if seen_at <= each.gap.end or not any(each.gap.start < time for time in returns)]
     if outages:
         outage = max(outages, key=lambda outage: outage.length)
         return outage.gap.end if has_ended(writes, outage) else None

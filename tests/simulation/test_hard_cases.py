@@ -45,3 +45,12 @@ def test_another_shard_does_not_hide_a_short_outage(tmp_path):
     assert outage.to_s - outage.from_s > 0.3
     assert run.results.valid is not True
     assert list_mismatches(run) == []
+
+
+def test_a_new_primary_has_not_served_when_the_old_one_ended_the_outage(tmp_path):
+    lines = [{"fault": "pause", "target": "all", "at": 1, "for": 0.9}, {"fault": "partition", "target": "n1", "at": 1.8, "for": 3}]
+    run = play(tmp_path, SPLITTING, lines, 6, "--healthy", "2")
+    (cost,) = run.results.availability
+    assert cost.new_primary == "n2"
+    assert cost.from_s + cost.new_primary_s >= run.truth.terms[1].from_s
+    assert list_mismatches(run) == []
