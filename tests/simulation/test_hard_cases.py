@@ -54,3 +54,14 @@ def test_a_new_primary_has_not_served_when_the_old_one_ended_the_outage(tmp_path
     assert cost.new_primary == "n2"
     assert cost.from_s + cost.new_primary_s >= run.truth.terms[1].from_s
     assert list_mismatches(run) == []
+
+
+def test_a_later_power_cut_does_not_make_syncing_the_fix_for_a_failover(tmp_path):
+    lines = [
+        {"fault": "kill", "target": "n1", "at": 0.5, "for": 0.8},
+        {"fault": "stop", "target": "all", "at": 1, "for": 2},
+        {"fault": "power", "target": "n1", "at": 5, "for": 3},
+    ]
+    run = play(tmp_path, Store(waits_for_replicas=False, syncs=False), lines, 9, "--healthy", "2")
+    assert run.truth.lost and not any(write.was_unsynced for write in run.truth.lost)
+    assert [fix.action for fix in run.results.fixes] == ["Set waits_for_replicas"]

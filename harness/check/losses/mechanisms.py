@@ -187,6 +187,11 @@ def is_last_before_total_crash(write: Write, evidence: Evidence) -> bool:
     return any(crash.invoked in evidence.total_crashes for crash in _list_crashes_after(write, evidence))
 
 
+def is_last_before_total_power_cut(write: Write, evidence: Evidence) -> bool:
+    """Return whether a write is among the last before a power cut during which all nodes were down."""
+    return any(crash.impact.cuts_power and crash.invoked in evidence.total_crashes for crash in _list_crashes_after(write, evidence))
+
+
 def _list_crashes_after(write: Write, evidence: Evidence) -> list[FaultInterval]:
     if evidence.loses_without_crashes:
         return []

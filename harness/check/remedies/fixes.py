@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, TypeVar
 import msgspec
 
 from splitbrain.harness.check.jobs.case import Case
-from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES, Evidence, is_last_before_total_crash
+from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES, Evidence, is_last_before_total_power_cut
 from splitbrain.harness.check.losses.write_fates import Write, find_fates, take_sample
 from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES, TORN_FILE, select_repairs
 from splitbrain.harness.check.timeline.primary_polls import Polls
@@ -143,7 +143,7 @@ def _match(
 def _prefer_failover(matches: Sequence[Match], lost: Sequence[Write], evidence: Evidence) -> list[Match]:
     """Withdraw from power cuts the writes that an asynchronous failover lost: syncing them on the old primary would not have helped."""
     by_failover = {at for match in matches if match.mechanism == "failover" for at in match.explained}
-    withdrawn = {at for at in by_failover if not is_last_before_total_crash(lost[at], evidence)}
+    withdrawn = {at for at in by_failover if not is_last_before_total_power_cut(lost[at], evidence)}
     return [match._replace(explained=match.explained - withdrawn) if match.mechanism == "power-cut" else match for match in matches]
 
 
