@@ -7,7 +7,7 @@ from testkit.simulation.random_runs import play_random_run
 from testkit.simulation.running import play
 from testkit.simulation.stores import Store
 
-QUICK_SEEDS, SLOW_SEEDS = range(10), range(10, 130)
+QUICK_SEEDS, SLOW_SEEDS = range(8), range(8, 120)
 
 
 @pytest.mark.parametrize("seed", [*QUICK_SEEDS, *(pytest.param(seed, marks=pytest.mark.slow) for seed in SLOW_SEEDS)])

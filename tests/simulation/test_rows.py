@@ -16,7 +16,10 @@ UNFENCED = Store(fences=False)
 STUCK_STANDBY = Store(rejoins=False, overloaded=True)  # the overload is no excuse: it only repeats one line, and has no server
 SINGLE = Store(nodes=1, syncs=False)
 SHARDED = Store(shards=2, waits_for_replicas=False)
-ONLY_STOPS = ("--nemesis", "assess,-kill,-partition,-pause,-power")
+NEMESES = {
+    CARELESS: "assess,default",
+    STUCK_STANDBY: "assess,-kill,-partition,-pause,-power",  # each row that restarts a follower would wait for it
+}
 
 FAILING = {
     "replica-restart": STUCK_STANDBY,
@@ -35,8 +38,7 @@ def assessed(tmp_path_factory):
 
     @cache
     def assess_once(store):
-        words = () if store.rejoins else ONLY_STOPS  # each row that restarts a follower would wait for it
-        return assess(tmp_path_factory.mktemp("assessment"), store, *words)
+        return assess(tmp_path_factory.mktemp("assessment"), store, "--nemesis", NEMESES.get(store, "assess"))
 
     return assess_once
 
@@ -82,6 +84,13 @@ def test_a_sound_store_is_valid_and_keeps_its_copy(assessed):
     assert assessment.rows["replica-restart"].recovered_s >= START_S
 
 
+def test_a_finding_hides_no_row_and_needs_no_episodes(assessed):
+    assessment = assessed(CARELESS)
+    assert list(assessment.rows) == ROWS
+    assert "a fresh start" not in assessment.printed
+    assert [part.failure for part in assessment.results.assessed.not_played] == ["episodes"]
+
+
 def test_a_row_begins_with_the_primary_that_the_last_one_left(assessed):
     stop, kill = (assessed(SOUND).get_part(failure).truth.terms for failure in ("primary-stop", "primary-kill"))
     assert stop[0].node != stop[-1].node == kill[0].node
@@ -108,6 +117,13 @@ def test_a_standby_that_never_serves_again_is_quoted_on_a_busy_machine(assessed)
     assert any("overloaded" in warning for warning in assessment.get_part("replica-restart").results.warnings)
     assert assessment.rows["replica-restart"].not_recovered
     assert STUCK_LINE in " ".join(assessment.printed.partition("INVALID")[2].split())
+
+
+def test_a_broken_node_is_announced_on_a_line_of_its_own(assessed):
+    assessment = assessed(STUCK_STANDBY)
+    (node,) = assessment.rows["replica-restart"].not_recovered
+    progress = assessment.printed.partition("INVALID")[0].splitlines()
+    assert any(line.strip().startswith(node) and STUCK_LINE in line for line in progress)
 
 
 def test_a_damaged_copy_is_replaced(assessed):

@@ -21,7 +21,7 @@ from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.failures import list_failure_names
 from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Reason, join_reasons
+from splitbrain.harness.core.verdict import AtEnd, Reason, join_reasons
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.assessment import playing, stage
 from splitbrain.harness.run.preparation import facts
@@ -172,20 +172,6 @@ def test_only_the_episodes_are_traced_and_get_a_fresh_copy_if_that_fails(project
     monkeypatch.setattr(single_run, "complete_run", complete_run)
     assert main(["run", *COPY]) == 0
     assert traced == [*(False for _ in ROWS), True, False] and project.started == 2
-
-
-def test_a_finding_hides_no_row_and_needs_no_episodes(project):
-    project.outcomes = {"primary-stop": LOSS, "power-cut": LOSS}
-    assert main(["run", *COPY]) == 1
-    assert (list_played(project), list_copies(project)) == (ROWS, [1] * len(ROWS))
-    assert [(row["valid"], row["lost"]) for row in read_results()["assessment"]] == [
-        (True, 0),
-        (False, 7),
-        (True, 0),
-        (True, 0),
-        (True, 0),
-        (False, 7),
-    ]
 
 
 def test_stop_on_anomaly_ends_after_the_row(project):
@@ -518,12 +504,6 @@ def test_a_node_that_stores_nothing_is_no_replica(project):
     view = View(NODES, {}, AsyncMock(return_value=["n1"]), Random(1), 1.0)
     assert [asyncio.run(resolve_selector(line.target, view)) for _ in range(10)] == [["n2"]] * 10
     assert read_results()["assessed"]["services"][0]["nodes"] == 2
-
-
-def test_a_broken_node_is_announced_on_a_line_of_its_own(project, capsys):
-    project.outcomes = {"replica-restart": BROKEN | {"anomalies": [Anomaly("not-recovered", "it keeps failing", [])]}}
-    main(["run", *RUNNING])
-    assert "it keeps failing" in map(str.strip, capsys.readouterr().err.splitlines())
 
 
 @pytest.mark.parametrize(("other_reason", "code"), [("loss-accepted", 0), ("not-healed", 2)])
