@@ -75,11 +75,14 @@ def summarize_outages(service: Service, group: Group) -> Outage | None:
         return Outage(start_s, start_s, 0.0, to_seconds(measure_longest_gap(service, group)))
     longest = max(outages, key=lambda outage: outage.length)
     total = measure_within(join_spans(span for outage in outages for span in outage.down))
+    at_most = longest.at_most
+    if service.observation.shard_keys:  # one shard may have been down for longer than its failed requests prove
+        at_most = max(at_most, measure_longest_gap(service, group))
     return Outage(
         from_s=to_seconds(longest.gap.start),
         to_s=to_seconds(longest.gap.end),
         down_s=to_seconds(longest.length),
-        precision_s=to_seconds(max(longest.length - longest.at_least, longest.at_most - longest.length)),
+        precision_s=to_seconds(max(longest.length - longest.at_least, at_most - longest.length)),
         ended=has_ended(service, longest),
         keys=[service.requests.name_key(key) for key in longest.keys[:MAX_NAMED_KEYS]],
         error=service.requests.find_commonest_error(longest.unserved),
@@ -199,9 +202,7 @@ def _find_first_probe(probes: Probes, outage: Outage, seen_at: int) -> int | Non
 def _find_first_service(run: Run, writes: Service, group: Group, node: str, seen_at: int) -> int | None:
     """Return when a node that a poll first showed as primary at `seen_at` served its first write, or None if it never did."""
     outages = [each for each in group.outages if each.kind == writes.kind and each.gap.start <= seen_at <= each.gap.end + MAX_POLL_DELAY_NS]
-    # An outage that ended before the poll may have been ended by the old primary, if that came back first.
-    returns = [term.start for term in run.terms if term.node != node and term.start < seen_at]
-    outages = [each for each in outages if seen_at <= each.gap.end or not any(each.gap.start < time for time in returns)]
+    outages = [each for each in outages if not _may_predate_takeover(run, each, node, seen_at)]
     if outages:
         outage = max(outages, key=lambda outage: outage.length)
         return outage.gap.end if has_ended(writes, outage) else None
@@ -211,6 +212,14 @@ def _find_first_service(run: Run, writes: Service, group: Group, node: str, seen
     if node in run.context.nodes and node in requests.names and not run.events["via"]:
         served = served[requests.node[served] == requests.names.index(node)]
     return int(requests.end[served[0]]) if len(served) else None
+
+
+def _may_predate_takeover(run: Run, outage: Measured, node: str, seen_at: int) -> bool:
+    """Return whether another primary may have ended an outage: it came back before the poll, or perhaps it never stopped serving."""
+    if seen_at <= outage.gap.end:
+        return False
+    has_returned = any(term.node != node and outage.gap.start < term.start < seen_at for term in run.terms)
+    return has_returned or not outage.at_least
 
 
 def _add_rejoin(cost: FaultCost, run: Run, group: Group, lifted: int) -> None:

@@ -146,10 +146,12 @@ def compare_downtime(run: Run, truth: Truth) -> Iterator[str]:
 
 
 def _measure_true_outage(truth: Truth, outage: Outage) -> float:
-    """Return for how long the worst shard was down between the two successes around a reported outage."""
-    shards = {period.shard for period in truth.outages}
-    by_shard = ([period for period in truth.outages if period.shard == shard] for shard in shards)
-    return max((_measure_overlap(periods, outage.from_s, outage.to_s) for periods in by_shard), default=0.0)
+    """Return for how long any shard was down between the successes around a reported outage. A run joins overlapping ones of shards."""
+    down_s, counted_to_s = 0.0, outage.from_s
+    for period in truth.outages:  # they are in order of their start
+        down_s += _measure_overlap([period], counted_to_s, outage.to_s)
+        counted_to_s = max(counted_to_s, _get_end(period))
+    return down_s
 
 
 def _covers(cost: FaultCost, outage: Outage, period: Period) -> bool:

@@ -65,3 +65,11 @@ def test_a_later_power_cut_does_not_make_syncing_the_fix_for_a_failover(tmp_path
     run = play(tmp_path, Store(waits_for_replicas=False, syncs=False), lines, 9, "--healthy", "2")
     assert run.truth.lost and not any(write.was_unsynced for write in run.truth.lost)
     assert [fix.action for fix in run.results.fixes] == ["Set waits_for_replicas"]
+
+
+def test_the_precision_covers_a_shard_that_failed_before_all_did(tmp_path):
+    lines = [{"fault": "partition", "target": "n1", "at": 1.4, "for": 1.5}, {"fault": "kill", "target": "all", "at": 2.2, "for": 4.9}]
+    run = play(tmp_path, Store(shards=2, fails_over=False), lines, 8, "--healthy", "2")
+    (cost,) = run.results.availability
+    assert cost.writes.down_s + cost.writes.precision_s >= max(outage.to_s - outage.from_s for outage in run.truth.outages)
+    assert list_mismatches(run) == []

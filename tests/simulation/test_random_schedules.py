@@ -7,7 +7,8 @@ from testkit.simulation.random_runs import play_random_run
 from testkit.simulation.running import play
 from testkit.simulation.stores import Store
 
-QUICK_SEEDS, SLOW_SEEDS = range(8), range(8, 120)
+QUICK_SEEDS = (*range(5), 322)  # in 322, a chance series of failed requests precedes a takeover
+SLOW_SEEDS = range(5, 120)
 
 
 @pytest.mark.parametrize("seed", [*QUICK_SEEDS, *(pytest.param(seed, marks=pytest.mark.slow) for seed in SLOW_SEEDS)])
