@@ -124,6 +124,14 @@ def test_a_node_cannot_have_served_before_its_pause_ended():
     assert check(run, "4s")[0].valid is False
 
 
+@pytest.mark.parametrize(("fault", "lifted_s", "value"), [("partition", 10, isolate("n3")), ("kill", 6, {"nodes": ["n3"]})])
+def test_an_isolated_or_starting_node_may_have_served_while_no_client_asked_it(fault, lifted_s, value):
+    run = SimulatedRun(14).inject(fault, 5, lifted_s, rejoins={"n3": 10}, **value).add_load(down(5, 11), nodes=["n1", "n2"])
+    run.add_call(6, 10, 100, "add", 1, "n3", "info", "timeout")
+    run.add_call(10.01, 10.02, 101, "add", 2, "n3")
+    assert check(run, "4s")[0].valid == "unknown"
+
+
 def test_answers_from_a_stale_copy_do_not_hide_refused_writes():
     def behave(at, node, f, value):
         return (ANSWER_NO if f == "cas" else REFUSE) if 5 <= at < 11 else None

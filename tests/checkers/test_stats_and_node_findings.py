@@ -11,6 +11,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.history.history import History
+from testkit.checkers.histories_availability import SimulatedRun
 
 
 def history(*ended):
@@ -54,6 +55,13 @@ def test_each_unrecovered_node_is_an_anomaly_with_its_error():
     assert (verdict.valid, verdict.counts) == (False, {"not-recovered": 2})
     assert [anomaly.witness for anomaly in verdict.anomalies] == [{"node": n, "waited_s": 12.5, "says": "refused"} for n in ("n1", "n2")]
     assert "n1 did not recover within 12.5 s" in verdict.anomalies[0].message
+
+
+def test_a_broken_node_is_not_blamed_on_a_fault_after_which_it_has_served():
+    run = SimulatedRun().inject("pause", 3, 4, rejoins={"n1": None}, nodes=["n1"])  # the next fault came before it was seen to serve
+    run.inject("stop", 5, 6, rejoins={"n1": 8}, nodes=["n1"]).inject("kill", 12, 14, rejoins={"n1": None}, nodes=["n1"])
+    (anomaly,) = NotRecovered().check(*run.emit(32, "not-recovered", node="n1", waited_s=4, says="refused").finish()).anomalies
+    assert anomaly.witness["after"].startswith("kill")
 
 
 def healed(outcome, value, error=None):

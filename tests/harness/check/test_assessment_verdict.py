@@ -11,7 +11,7 @@ from splitbrain.harness.recording.accepted import load_accepted
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.accepted_rows import load_accepted_rows
 from splitbrain.harness.store.assessment import AssessedService, Part
-from testkit.checkers.histories_availability import to_ns
+from testkit.checkers.histories_availability import REFUSE, SimulatedRun, to_ns
 from testkit.harness.assessments import HEALED_S, SimulatedAssessment, simulate_failure, simulate_weak_cluster
 
 ISOLATION = 'accept."lost-write: primary-isolation in db"'
@@ -49,6 +49,15 @@ def test_each_row_has_the_figures_of_its_own_failure(weak):
     assert {row.failure: row.lost for row in rows} == weak.truly_lost
     assert [row.valid for row in rows] == [True, True, False, False]
     assert [row.writes_down_s for row in rows] == pytest.approx([0, 3, 0, 8], abs=0.1)
+
+
+def test_a_row_with_several_steps_has_the_longest_recovery_of_any(tmp_path):
+    run = SimulatedRun(18).inject("kill", 3, 4, rejoins={"n1": 5}, nodes=["n1"]).inject("kill", 8, 9, rejoins={"n2": 13}, nodes=["n2"])
+    assessment = SimulatedAssessment(tmp_path).play(
+        "primary-kill", run=run.add_load(lambda at, *_: REFUSE if 3 <= at < 5 else None, rate=10)
+    )
+    assessment.record.parts[0].steps = ["kill", "kill"]
+    assert judge(assessment).assessment[0].recovered_s == 4
 
 
 def test_the_released_fields_cover_all_parts(weak):

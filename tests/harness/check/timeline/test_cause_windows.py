@@ -364,6 +364,15 @@ def test_writes_are_not_said_to_be_missing_before_they_were_acknowledged(tmp_pat
     assert "Some of them vanished between" in text and "at once" not in text
 
 
+def test_no_fault_can_explain_the_writes_that_a_read_had_missed_before_it(tmp_path):
+    run = lose_across_failovers(second=(16, 17, 17), second_node="n3")
+    results, _ = check(run.store(tmp_path / "run"))
+    history, context = run.finish()
+    timeline = context.get_timeline(history)
+    early = [write for write in find_fates(timeline, results.at_end).lost if write.ack.time < to_ns(14)]
+    assert early and all(write.missed_at < timeline.faults[1].start for write in early)
+
+
 @pytest.mark.parametrize("limit", ["", "5s"])
 @pytest.mark.parametrize("second", [(11, 13, 18), (16, 17, 17), (16, 17, 21)])
 @pytest.mark.parametrize("second_node", ["n2", "n3"])

@@ -155,6 +155,11 @@ def test_a_dead_primary_makes_no_other_node_a_replica(tmp_path, read_s, where):
     assert locate_anomaly(folder, results, ["stale-read"]).where == where
 
 
+def test_a_deposed_primary_regains_the_role_when_it_is_elected_and_not_when_it_wakes_up():
+    timeline = build(poll(SimulatedRun(), (0, "n1"), (5, "n2"), (7, "n1 n2"), (8, "n2"), (12, "n1 n2"), (15, "n1")))
+    assert [timeline.find_deposed(to_ns(time_s)) for time_s in (4, 5, 7.5, 13, 16)] == [set(), {"n1"}, {"n1"}, {"n2"}, {"n2"}]
+
+
 def test_the_states_of_the_nodes():
     run = SimulatedRun().inject("kill", 3, 5, rejoins={"n1": 7}, nodes=["n1"]).inject("pause", 4, 6, rejoins={"n2": None}, nodes=["n2"])
     run.inject("partition", 4, 10, rejoins={"n1": 11}, **isolate("n1")).inject("delay", 0, 20, **isolate("n3"))
