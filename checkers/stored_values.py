@@ -3,7 +3,7 @@
 A client that verifies values describes those that fail in the `ext` of the operation, under "damaged": garbage, a value that is cut short,
 or part of an atomic batch. Each is reported as `damaged-value`. A read for which the store itself raised an error has that error under
 "unreadable". It is reported as `unreadable-store` if the last fault was a crash, and no read has succeeded since the error. After any other
-fault a store may refuse to work until it is reopened.
+fault a store may refuse to work until it is reopened, and for good if a fault has damaged its files.
 
 Both rule out no consistency model. If no fault came before, the code that connects the store is the likelier cause, so the verdict is
 unknown.
@@ -36,7 +36,7 @@ class StoredValues:
         """Return the verdict, with an anomaly for each of the first 8 damaged values, and one if the store stayed unreadable."""
         damaged: dict[str, Op] = {}
         unreadable: Op | None = None
-        has_faults, was_crashed = False, False
+        has_faults, was_crashed, has_bad_files = False, False, False
         for op in history.ops:
             ext = op.ext if isinstance(op.ext, dict) else {}
             if not op.is_client:
@@ -44,6 +44,8 @@ class StoredValues:
                 if op.type == OK and op.f != "heal":
                     impact = read_impact(op.f, op.value)
                     was_crashed = impact.crashes or (was_crashed and not impact.may_crash)  # a store may refuse to work without resources
+                    if impact.disk == "damaged" and unreadable is None:  # damage excuses no error that came before it
+                        has_bad_files = True
             elif op.type == INVOKE:
                 continue
             elif context.is_run and not has_faults and (problem := ext.get("unreadable") or next(iter(ext.get("damaged", ())), "")):
@@ -59,7 +61,7 @@ class StoredValues:
             Anomaly(DAMAGED, f"{op.f} #{op.index} found {what}", [op.index], witness={"damaged": what})
             for what, op in sorted(damaged.items(), key=lambda pair: pair[1].index)[:MAX_ANOMALIES]
         ]
-        if unreadable is not None and was_crashed:
+        if unreadable is not None and was_crashed and not has_bad_files:
             error = unreadable.ext["unreadable"]
             message = f"after a crash, {unreadable.f} #{unreadable.index} and all later reads failed: {error}"
             anomalies.append(Anomaly(UNREADABLE, message, [unreadable.index], witness={"unreadable": error}))
