@@ -121,8 +121,9 @@ def _add_other_steps(row: AssessedRow, results: Results) -> None:
     costs = [cost for cost in results.availability if cost.ops]
     if successors := [cost.new_primary for cost in costs if cost.new_primary]:
         row.new_primary = results.names.get(successors[-1], successors[-1])
-    recoveries = [_measure_recovery(cost, results) for cost in costs]
-    row.recovered_s = max((seconds for seconds in recoveries if seconds is not None), default=None)
+    observed = [seconds for cost in costs if (seconds := _measure_recovery(cost, results)) is not None]
+    is_complete = len(observed) == len(costs)  # a recovery that was not observed may have been the longest
+    row.recovered_s = max(observed, default=None) if is_complete else None
 
 
 def _list_findings(part: Part, results: Results) -> Iterator[RowFinding]:

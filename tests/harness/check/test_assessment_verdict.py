@@ -51,13 +51,14 @@ def test_each_row_has_the_figures_of_its_own_failure(weak):
     assert [row.writes_down_s for row in rows] == pytest.approx([0, 3, 0, 8], abs=0.1)
 
 
-def test_a_row_with_several_steps_has_the_longest_recovery_of_any(tmp_path):
-    run = SimulatedRun(18).inject("kill", 3, 4, rejoins={"n1": 5}, nodes=["n1"]).inject("kill", 8, 9, rejoins={"n2": 13}, nodes=["n2"])
+@pytest.mark.parametrize(("rejoins", "recovered_s"), [({"n2": 13}, 4), ({}, None)])
+def test_a_row_with_several_steps_has_the_longest_recovery_of_any(tmp_path, rejoins, recovered_s):
+    run = SimulatedRun(18).inject("kill", 3, 4, rejoins={"n1": 5}, nodes=["n1"]).inject("kill", 8, 9, rejoins=rejoins, nodes=["n2"])
     assessment = SimulatedAssessment(tmp_path).play(
         "primary-kill", run=run.add_load(lambda at, *_: REFUSE if 3 <= at < 5 else None, rate=10)
     )
     assessment.record.parts[0].steps = ["kill", "kill"]
-    assert judge(assessment).assessment[0].recovered_s == 4
+    assert judge(assessment).assessment[0].recovered_s == recovered_s
 
 
 def test_the_released_fields_cover_all_parts(weak):
