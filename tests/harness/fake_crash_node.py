@@ -86,7 +86,7 @@ class World:
             "check_session": self.check,
             "await_recovery": AsyncMock(side_effect=lambda *arguments: [] if self.is_running else ["n1"]),
             "await_ready": AsyncMock(),
-            "update_promise": AsyncMock(),
+            "update_promise": AsyncMock(return_value=self.setup),
             "retry_hook": AsyncMock(side_effect=lambda target, hook, cluster, folder: self.steps.append(hook)),
             "load_until_point": AsyncMock(side_effect=lambda session, watch, crash, node, stop: self.steps.append("load to the point")),
             "load_until_delete": AsyncMock(),
