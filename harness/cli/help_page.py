@@ -44,9 +44,8 @@ def format_run_help(command: Any, context: Any, mode: str) -> str:
     if mode in MODES:
         examples = "".join(f"\n    {path} {example}" for example in MODES[mode].examples)
         shown = SimpleNamespace(params=select_parameters(mode, command.params))
-        return _format_page(
-            _format_usage(shown, context), f"{MODES[mode].summary}\n\n{EXAMPLES_HEADING}{examples}", [_group_parameters(shown)]
-        )
+        paragraphs = [MODES[mode].summary, MODES[mode].details, f"{EXAMPLES_HEADING}{examples}"]
+        return _format_page(_format_usage(shown, context), "\n\n".join(filter(None, paragraphs)), [_group_parameters(shown)])
     common = [(_format_name(each), _describe_parameter(each)) for each in command.params if each.name in ("target", *COMMON_OPTIONS)]
     modes = [*((name, each.summary) for name, each in MODES.items()), (ALL, "Every option.")]
     return _format_page(usage, command.help, [{"Common options": common}, {f"More options, with `{path} --help MODE`": modes}])

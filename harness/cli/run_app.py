@@ -53,7 +53,6 @@ from splitbrain.harness.cli.shared_options import (
     value,
 )
 from splitbrain.harness.core import defaults
-from splitbrain.harness.core.failures import list_failure_names
 
 app = typer.Typer()
 
@@ -99,9 +98,7 @@ TIME_LIMIT_HELP = (
     f"Duration of the faults (default: {defaults.TIME_LIMIT:g}; episodes: up to {defaults.ROUND_LIMIT:g}; applications: no limit). "
     "Omits the assessment."
 )
-RUN_HELP = f"""Test a system under faults and check its consistency.
-
-A Compose project gets each of these failures alone: {", ".join(list_failure_names())}.
+RUN_HELP = """Test a system under faults and check its consistency.
 
 Exit codes: 0 valid, 1 invalid, 2 unknown.
 

@@ -6,6 +6,7 @@ from collections.abc import Collection, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.cli.shared_options import COPY, PODS, RECORDING, SSH
+from splitbrain.harness.core.failures import list_failure_names
 
 COMMON_OPTIONS = ("workload", "nemesis", "schedule", "time_limit", "compose", "details")
 ALL = "all"
@@ -20,6 +21,7 @@ class Mode(NamedTuple):
     summary: str
     examples: Sequence[str]
     own: Collection[str] = ()
+    details: str = ""
 
 
 MODES = {
@@ -27,6 +29,7 @@ MODES = {
         "Test a disposable copy of a Compose file, with every fault.",
         ("compose.yaml", "-f compose.yaml -f ci.yaml --env-file ci.env", "./shop --profile cluster --set-up ./form-cluster.sh"),
         {"compose", "service", "via", "client", "isolation_table", "keep", COPY},
+        f"By default, each of these failures is played alone: {', '.join(list_failure_names())}.",
     ),
     "recording": Mode(
         "Test an application with the requests of its own tests.", ("--compose shop -- pytest tests/e2e", "--compose shop --record")

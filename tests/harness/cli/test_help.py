@@ -13,6 +13,7 @@ from splitbrain.harness.cli.help_page import COMMAND_GROUPS
 from splitbrain.harness.cli.main import GROUP_MODULES, build_app, main
 from splitbrain.harness.cli.run_modes import MODES
 from splitbrain.harness.core.errors import UsageError, format_error, strip_error_prefix
+from splitbrain.harness.core.failures import list_failure_names
 
 ROOT = typer.main.get_command(app)
 
@@ -92,6 +93,10 @@ def test_run_has_an_overview_of_one_screen_that_names_the_modes(read_help, words
     assert len(lines) <= 36 and max(map(len, lines)) < 80
     assert {"--schedule", "--workload"} <= {line.split()[0] for line in lines if line}
     assert [line.split()[0] for line in lines[-len(MODES) - 1 :]] == [*MODES, "all"]
+
+
+def test_the_page_on_copies_names_every_declared_failure(read_help):
+    assert set(list_failure_names()) <= set(re.findall(r"[\w-]+", read_help("run", "copy")))
 
 
 def test_each_option_of_run_is_on_the_page_of_a_mode(read_help):
