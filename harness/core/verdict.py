@@ -113,6 +113,19 @@ class Primaries(msgspec.Struct):
     usual: int = 1
 
 
+class Staleness(msgspec.Struct):
+    """How far reads were behind. A read is stale if it misses a write that was acknowledged before it began.
+
+    reads  how many succeeded
+    stale  how many of them were stale
+    max_s  the greatest age of a missed write when the read began; 0 if none was stale
+    """
+
+    reads: int
+    stale: int
+    max_s: float
+
+
 class Shrank(msgspec.Struct):
     """An interval in which nodes lost entries. `nodes` maps each to its numbers of entries at the first and the second time."""
 

@@ -24,6 +24,7 @@ from splitbrain.harness.core import defaults
 from splitbrain.harness.core.compose_option import add_override_file, join_compose_files, split_compose_files
 from splitbrain.harness.core.durations import LIMITS
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.failures import list_failure_names
 from splitbrain.harness.core.masking import mask_command
 from splitbrain.harness.core.protocols.cluster import Attach, Ssh
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
@@ -50,7 +51,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     own_faults: list[str] = []  # files with faults that the schedule may name; those of `nemesis` are added, for replays
     allowed_faults: list[str] = []  # only in plans of earlier releases: the faults that mixes and episodes may use
     chosen_faults: list[str] = []  # only in plans of earlier releases: the faults that Splitbrain chose, if the user gave none
-    excluded_faults: list[str] = []  # those that the user has taken out of the default: --nemesis default,-power
+    excluded_faults: list[str] = []  # the faults, or an assessment's failures, that the user has left out: --nemesis default,-power
     interval: float = defaults.INTERVAL
     rate: float = defaults.RATE
     concurrency: str = defaults.CONCURRENCY
@@ -144,6 +145,11 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     def nemesis_words(self) -> list[str]:
         """The values of --nemesis that give this plan."""
         return [*self.nemesis, *(f"-{name}" for name in self.excluded_faults)] if self.nemesis else []
+
+    @property
+    def selected_failures(self) -> list[str]:
+        """The failures to which the user has limited an assessment: --nemesis assess,reboot. Empty if there is no such limit."""
+        return [name for name in self.nemesis if name in list_failure_names()] if defaults.ASSESS in self.nemesis else []
 
     @property
     def copy_source(self) -> CopySource:

@@ -20,6 +20,7 @@ from splitbrain.harness.core.verdict import (
     Known,
     Primaries,
     Reason,
+    Staleness,
     Valid,
     Verdict,
     join_reasons,
@@ -69,6 +70,10 @@ class Results(msgspec.Struct):
     broken_containers  container -> what is wrong with it, for those that were running or healthy before the run and are not afterwards
     cut_short          if it ended early: when and why
     several_primaries  when more nodes than usual claimed to be primary
+    staleness          how far the reads were behind; null if that was not measured
+    left_down          the services that Docker would have left down, and that Splitbrain has started
+    cures              what would spare the project the costs that fail nothing, such as a restart policy that it lacks
+    standing_risks     settings that can do harm in a way that no failure of the run provokes, such as eviction
     unreached          if valid: what the run did not reach, the most valuable first, each with the step that would
     warnings           failures outside the test itself, and data that nodes reported dropping by design
 
@@ -119,6 +124,10 @@ class Results(msgspec.Struct):
     assessment: list[AssessedRow] = []
     assessed: Assessed | None = None
     parts: dict[str, Results] = {}
+    staleness: Staleness | None = None
+    left_down: list[str] = []
+    cures: list[Fix] = []
+    standing_risks: list[Fix] = []
 
     def __post_init__(self) -> None:
         rows = [*self.assessment, *(self.assessed.episodes if self.assessed else ())]

@@ -21,6 +21,7 @@ class Expectation(Enum):
     NO_OUTAGE = auto()  # it goes on serving
     TAKEOVER = auto()  # another node replaces the primary, if the system fails over at all
     RETURN = auto()  # no node is left to serve, and all come back
+    RECOVERY = auto()  # it may fail over or stop serving, and serves again afterwards
 
 
 class Design(NamedTuple):
@@ -51,6 +52,8 @@ class Failure:
     steps      what it does. Each step begins when the one before has ended, unless it has a `when` of its own
     needs      when it applies
     copy_only  why it is never played on a running project, or "". The fault gate still decides about the others
+    must_be_named  on a running project, it is played only if --nemesis names it
+    spoils_copy  it may leave a copy unlike the original although all is healthy, so the next row gets a fresh one
     expects    what a sound system does
     loses_by   the mechanisms of the settings that put its writes at risk. "failover" applies wherever a replica takes over
     loses_unreplaced_by  further mechanisms, which apply only if the failed node stays the primary
@@ -62,6 +65,8 @@ class Failure:
     steps: Callable[[Layout], Sequence[Step]]
     needs: tuple[Need, ...]
     copy_only: str
+    must_be_named: bool
+    spoils_copy: bool
     expects: Expectation
     loses_by: tuple[Mechanism, ...]
     loses_unreplaced_by: tuple[Mechanism, ...]

@@ -7,16 +7,28 @@ from msgspec.structs import replace
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.failures.declaration import Design, Failure
 from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.experiments.assessment.wishes import explain_unwanted
 from splitbrain.harness.run.planning.default_load import find_loss_workload
 from splitbrain.harness.run.planning.setup import Setup, set_up
 from splitbrain.harness.run.preparation.decision import Decision
+from splitbrain.harness.run.preparation.request import Request
+from splitbrain.harness.store.assessment import Part
 from splitbrain.harness.store.resolve import has_database
 from splitbrain.harness.store.results import Results
 
+NOT_REACHED = "the run ended before it was finished"
 HEALTHY_S = 1.0
 HEALTHY_BEFORE_POWER_CUT_S = 2.0  # the disks are synced after the first write, if that comes in this time
 IDLE_LIMIT_S = 1.0  # applies if the cluster turns out to lack the row's fault
 RECOVERY_T = 10.0  # for the backstop of a row, which must not cut a slow system's recovery short
+
+
+def list_row(request: Request, service: str, failure: Failure, decision: Decision) -> Part:
+    """Return the part of a failure before it is played: either with the reason for leaving it out, or as missing."""
+    setup = set_up_row(decision, failure)
+    design = setup.design_failure()
+    omission = explain_omission(failure, setup) or explain_unwanted(request, failure)
+    return Part(service, failure.name, design.says, not_played=omission or NOT_REACHED, is_missing=not omission)
 
 
 def set_up_row(decision: Decision, failure: Failure) -> Setup:

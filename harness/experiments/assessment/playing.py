@@ -19,7 +19,6 @@ from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, SplitbrainError, UsageError, summarize_error
 from splitbrain.harness.core.failures import FAILURES, find_failure
-from splitbrain.harness.core.failures.declaration import Failure
 from splitbrain.harness.core.failures.layout import Layout
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.util import clock
@@ -27,10 +26,17 @@ from splitbrain.harness.core.util.hangup import defer_hangup
 from splitbrain.harness.core.util.interrupts import defer_first_interrupt, interrupt_on_sigterm
 from splitbrain.harness.core.util.live_runs import mark_run_as_live
 from splitbrain.harness.experiments import single_run
-from splitbrain.harness.experiments.assessment.parts import explain_late_omission, explain_omission, set_up_episodes, set_up_row
+from splitbrain.harness.experiments.assessment.parts import (
+    NOT_REACHED,
+    explain_late_omission,
+    explain_omission,
+    list_row,
+    set_up_episodes,
+    set_up_row,
+)
 from splitbrain.harness.experiments.assessment.services import Service
 from splitbrain.harness.experiments.assessment.stage import Stage, await_health, list_fixed_primaries
-from splitbrain.harness.experiments.assessment.wishes import wants_episodes
+from splitbrain.harness.experiments.assessment.wishes import explain_unwanted, wants_episodes
 from splitbrain.harness.experiments.single_run import CRASH_FILE, ERROR_FILE, HistoryRun, RunEnd
 from splitbrain.harness.report.assessment.folder import finish_folder, share_part_files
 from splitbrain.harness.report.assessment.rows import format_progress, get_assessed
@@ -55,7 +61,7 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import create_run_folder, report_write_errors
 
-NOT_REACHED, INTERRUPTED = "the run ended before it was finished", "the run was interrupted"
+INTERRUPTED = "the run was interrupted"
 MIN_EPISODES_S = 20
 
 
@@ -88,7 +94,7 @@ class Assessment:
                 self._list_untestable_rows(service, error)
                 continue
             self._record.services.append(service.describe())
-            self._record.parts += [_list_row(service, failure, decision) for failure in FAILURES]
+            self._record.parts += [list_row(self._request, service.name, failure, decision) for failure in FAILURES]
             obtain_consent(decision)
             self._admitted[service.name] = decision
         if not self._admitted:
@@ -102,7 +108,10 @@ class Assessment:
         layout = Layout(nodes, primaries=1, fails_over=False, failover_s=0.0)  # it only chooses the rows' words
         for failure in FAILURES:
             says = failure.describe(layout)
-            self._record.parts.append(Part(service.name, failure.name, says, not_played=_summarize(error), is_missing=True))
+            unwanted = explain_unwanted(self._request, failure)
+            self._record.parts.append(
+                Part(service.name, failure.name, says, not_played=unwanted or _summarize(error), is_missing=not unwanted)
+            )
 
     def play(self) -> RunEnd:
         """Play the rows, and then the episodes if those are due. Ctrl-C gives a verdict on the rows so far."""
@@ -165,6 +174,8 @@ class Assessment:
             self._unfit = part.unhealthy = f"{service.name} stayed unhealthy after {part.failure}: {problem}"
         part.not_played, part.is_missing = "", False
         self._surveyed.add(service.name)
+        if not self._unfit and failure.spoils_copy:
+            self._unfit = f"{failure.name} has changed the copy"
         if not self._unfit and self._stage.is_replaceable and list_fixed_primaries(service) != primaries:
             self._unfit = f"the new primary of {service.name} is set up differently from the first"
 
@@ -303,13 +314,6 @@ def _decide_when_healthy(service: Service) -> Decision:
     if system is not None and system.wrong and (problem := await_health(service)):
         raise SetupError(f"{service.name} is unhealthy: {problem}", UNTOUCHED, "repair it, or test it as it is with --nemesis default")
     return service.decide()
-
-
-def _list_row(service: Service, failure: Failure, decision: Decision) -> Part:
-    """Return the part of a failure before it is played: either with the reason for leaving it out, or as missing."""
-    setup = set_up_row(decision, failure)
-    omission = explain_omission(failure, setup)
-    return Part(service.name, failure.name, setup.design_failure().says, not_played=omission or NOT_REACHED, is_missing=not omission)
 
 
 def _find_damage(results: Results, setup: Setup) -> str:

@@ -9,6 +9,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from splitbrain.harness.core.failures import list_failure_names
 from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.run.planning.setup import set_up
@@ -72,8 +73,12 @@ def list_services(request: Request, facts: Facts) -> list[Service]:
 
 def _ask_for_episodes(request: Request, facts: Facts) -> tuple[Request, Facts]:
     """Return both as for `--nemesis default`, from whose plan those of the rows are derived."""
-    request = replace(request, plan=replace(request.plan, nemesis=["default"], failure=""), is_assessment=True)
-    return request, replace(facts, located=replace(facts.located, nemesis=["default"], failure=""))
+
+    def reduce(plan: Plan) -> Plan:
+        excluded = [name for name in plan.excluded_faults if name not in list_failure_names()]
+        return replace(plan, nemesis=["default"], excluded_faults=excluded, failure="")
+
+    return replace(request, plan=reduce(request.plan), is_assessment=True), replace(facts, located=reduce(facts.located))
 
 
 def _covers_each_system(request: Request, facts: Facts) -> bool:

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.failures import list_failure_names
+from splitbrain.harness.core.failures.declaration import Failure
 from splitbrain.harness.run.preparation.decision import implies_default_faults
 from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.request import Request
 
 ASSESS_OPTION = f"--nemesis {defaults.ASSESS}"
+LEFT_OUT = "left out by --nemesis"
+NOT_NAMED = f"on a running system, only by name: {ASSESS_OPTION},NAME"
 
 
 def check_wishes(request: Request) -> None:
@@ -18,8 +22,11 @@ def check_wishes(request: Request) -> None:
         refuse_accepted_rows(request)
     if defaults.ASSESS not in plan.nemesis:
         return
-    if others := [name for name in plan.nemesis if name not in (defaults.ASSESS, *defaults.NEMESIS_NAMES)]:
-        raise UsageError(f"an assessment plays each failure alone, so {others[0]} cannot be added", way_out="make two runs")
+    if others := [name for name in plan.nemesis if name not in (defaults.ASSESS, *defaults.NEMESIS_NAMES, *plan.selected_failures)]:
+        hint = f"make two runs, or select among its failures: {', '.join(list_failure_names())}"
+        raise UsageError(f"an assessment plays each failure alone, so {others[0]} cannot be added", way_out=hint)
+    if set(list_failure_names()).issubset(plan.excluded_faults):
+        raise UsageError("--nemesis leaves out every failure of the assessment", way_out="--nemesis default plays only the episodes")
     if "time_limit" in request.explicit:
         raise UsageError("an assessment has no time limit, since each of its rows must finish", way_out="leave out --time-limit")
     if plan.urls:
@@ -52,4 +59,15 @@ def wants_assessment(request: Request, facts: Facts) -> bool:
 
 def wants_episodes(request: Request) -> bool:
     """Return whether the default episodes follow an assessment that finds nothing."""
-    return set(request.plan.nemesis) != {defaults.ASSESS}
+    nemesis = request.plan.nemesis
+    return defaults.ASSESS not in nemesis or not set(nemesis).isdisjoint(defaults.NEMESIS_NAMES)
+
+
+def explain_unwanted(request: Request, failure: Failure) -> str:
+    """Return why the user's options leave a failure out, or ""."""
+    plan = request.plan
+    if failure.name in plan.excluded_faults:
+        return LEFT_OUT
+    if plan.selected_failures:
+        return "" if failure.name in plan.selected_failures else LEFT_OUT
+    return NOT_NAMED if failure.must_be_named and plan.is_borrowed else ""

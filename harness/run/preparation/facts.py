@@ -95,7 +95,7 @@ def _check_request(plan: Plan) -> None:
         return
     if plan.workload:
         find("workloads", plan.workload)
-    for name in set(plan.nemesis) - {defaults.ASSESS, *defaults.NEMESIS_NAMES}:
+    for name in set(plan.nemesis) - {defaults.ASSESS, *defaults.NEMESIS_NAMES, *plan.selected_failures}:
         find("faults", name)
     if plan.schedule:
         _check_schedule(plan)
