@@ -12,6 +12,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite, UsageError
+from splitbrain.harness.core.protocols.addresses import list_present_addresses
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.targets.database import ask_roles, opening, require_primaries, serving_nodes
 from splitbrain.targets.redis.connection import RedisConnection
@@ -91,7 +92,12 @@ async def read_monitored_primary(site: Site, options: Mapping[str, Any], node: N
 
 def node_aliases(node: Node, site: Site) -> tuple[str, ...]:
     """Return the names by which Redis may refer to a node: its address on any network, or a host name."""
-    return (site.address(node), node.label, node.role, *node.also, *(node.instance.addresses if node.instance else ()))
+    return (site.address(node), node.label, node.role, *node.also, *list_present_addresses(node, site))
+
+
+def _was_address_of_server(host: str, site: Site) -> bool:
+    """Return whether a server had this address when the run began."""
+    return any(host in node.instance.addresses for node in serving_nodes(site) if node.instance is not None)
 
 
 async def locate_primary(access: Access) -> Node:
@@ -112,6 +118,8 @@ async def locate_primary(access: Access) -> Node:
             matches = [each for each in serving_nodes(site) if host in node_aliases(each, site)]
             if len(matches) == 1:
                 return matches[0]
+            if not matches and _was_address_of_server(host, site):  # an application's client would not find the server either
+                raise Definite(f"not sent: the Sentinels name {host} as the primary, but no server has that address any more")
             break
     else:
         if sentinels and session.get(USES_SENTINELS):

@@ -14,6 +14,7 @@ from urllib.parse import urljoin, urlsplit
 import h11
 
 from splitbrain.harness.core.errors import Indefinite
+from splitbrain.harness.core.protocols.addresses import list_present_addresses
 from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.harness.scenarios.answers import MAX_BODY_BYTES
 from splitbrain.harness.scenarios.bodies import MULTIPART, build_body
@@ -144,7 +145,7 @@ def redirect_request(request: Request, reply: Reply, access: Access, get_port: C
 
 
 def _is_called(node: Node, host: str, access: Access) -> bool:
-    if host in (access.site.address(node), *(node.instance.addresses if node.instance else ())):
+    if host in (access.site.address(node), *list_present_addresses(node, access.site)):
         return True
     names = {name.lower() for name in (node.role, node.label, *node.also, *(node.instance.host_names if node.instance else ()))}
     if SHORT_CONTAINER_ID.fullmatch(host):

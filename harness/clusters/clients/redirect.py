@@ -21,6 +21,7 @@ from concurrent.futures.thread import _worker
 from contextvars import ContextVar, copy_context
 from typing import Any
 
+from splitbrain.harness.core.protocols.addresses import list_present_addresses
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import Node, Site
 
@@ -40,7 +41,7 @@ def set_client_site(site: Site) -> None:
 
 def node_aliases(node: Node, site: Site) -> set[str]:
     """Return all names and addresses, on any network, by which other nodes may refer to this node."""
-    aliases = {node.name, node.label, node.role, *node.also, *(node.instance.addresses if node.instance else ())}
+    aliases = {node.name, node.label, node.role, *node.also, *list_present_addresses(node, site)}
     for address in (site.address, site.listen):
         with contextlib.suppress(LookupError, OSError):  # a container that is down has none
             aliases.add(address(node))

@@ -48,6 +48,7 @@ from splitbrain.harness.clusters.docker.sdk_output import AttachedOutput, Create
 from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
 from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
 from splitbrain.harness.core.errors import LostError, SetupError
+from splitbrain.harness.core.protocols.addresses import MOVING_ADDRESSES
 from splitbrain.harness.core.protocols.cluster import (
     EMPTY_ENV,
     Cluster,
@@ -104,6 +105,8 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         self._engine = engine = await self._in_thread(Engine)
         engine.on_stall = self._on_engine_stall
         self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid, owns_network=not self.spec.attach, is_copy=self.is_copy)
+        if MOVING_ADDRESSES in self.spec.needs:
+            self._endpoints.expect_moves()
         self._other_runs = OtherRuns(engine, self.run_id, self._node)
         if (copy := self.spec.attach.copy) and copy.disks:
             self.volumes = copy.disks
@@ -183,6 +186,10 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
                 self.spec.emit("address-changed", {"node": name, "says": message})
         if not self._started:
             await self._first_start()
+
+    async def release_addresses(self, nodes: Sequence[str]) -> None:
+        """Let the Engine choose these containers' addresses at their next start. Later starts keep those."""
+        await self._for_each_node(self._containers.release_addresses, nodes)
 
     async def kill(self, nodes: Sequence[str]) -> None:
         """Send SIGKILL to all processes of these containers at once."""

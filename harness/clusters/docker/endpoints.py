@@ -9,6 +9,9 @@ Nothing is sent to an address, not even a probe, unless it is known to lead to t
 A client may also connect to an address that it has kept, or that a server has announced. Once some address is unsafe, such connections of
 this process are diverted to the forwarder too. A copy's servers may announce the addresses of the original, so beside a copy this process
 connects to nothing but the copy and its own relays.
+
+If nodes may swap addresses, a kept address could lead to another node. Clients are then given the forwarder's addresses, each of which
+stands for one node. Their connections are diverted to the container's present address where that is safe.
 """
 
 from __future__ import annotations
@@ -57,10 +60,18 @@ class Endpoints:
         self._is_local = False  # whether a container has shown that the Engine's networks are on this machine
         self._snapshots: dict[str, ContainerSnapshot] = {}
         self._proven: dict[str, str] = {}  # node -> its address, while that is known to lead to it
+        self._expects_moves = False
+        self._last_addresses: dict[str, list[str]] = {}  # node -> those that it had when it last ran
         self._holders: dict[str, list[str]] = {}  # an address or name on the Engine's networks -> the nodes that have had it, last first
         self._subnets: set[str] = set()
         self._forwarded: dict[tuple[str, int], tuple[str, int]] = {}  # an address of the forwarder -> its node and port
         self._diversion: contextlib.ExitStack | None = None
+
+    def expect_moves(self) -> None:
+        """Give out only endpoints that follow their node to another address."""
+        with self._lock:
+            self._expects_moves = True
+            self._start_diverting()
 
     def follow(self, node: str, snapshot: ContainerSnapshot) -> None:
         """Take note of the present state of a node's container."""
@@ -88,6 +99,12 @@ class Endpoints:
         self._subnets = self._subnets | set(snapshot.subnets)
         for host in _list_hosts(snapshot):
             self._holders[host] = [node, *(other for other in self._holders.get(host, ()) if other != node)]
+        self._last_addresses[node] = [address for _, address in snapshot.addresses]
+
+    def list_addresses(self, node: str) -> list[str]:
+        """Return a node's addresses. One that is down keeps its last ones, until another node gets them."""
+        last_addresses = self._last_addresses.get(node, [])
+        return [address for address in last_addresses if self._snapshots[node].netns or self._holders[address][0] == node]
 
     async def choose(
         self, snapshots: Mapping[str, ContainerSnapshot], ports: Sequence[int] | Mapping[str, Sequence[int]], patient: bool = True
@@ -119,8 +136,15 @@ class Endpoints:
 
     def endpoint(self, node: str, port: int) -> tuple[str, int]:
         """Return an address that leads to this port of a followed node, and to nothing else while the node is down."""
+        return self._get_forwarded(node, port) if self._expects_moves else self._locate(node, port)
+
+    def _locate(self, node: str, port: int) -> tuple[str, int]:
+        """Return the shortest way to this port at present."""
         if address := self._get_direct_address(node, port):
             return address, port
+        return self._get_forwarded(node, port)
+
+    def _get_forwarded(self, node: str, port: int) -> tuple[str, int]:
         forwarded = self._forwarder.endpoint(node, port)
         self._forwarded[forwarded] = (node, port)
         return forwarded
@@ -133,7 +157,7 @@ class Endpoints:
         descriptions: dict[str, list[str]] = {}
         for node, port in self.routes:
             how = ADDRESS if self._get_direct_address(node, port) else FORWARDER
-            host, client_port = self.endpoint(node, port)
+            host, client_port = self._locate(node, port)
             descriptions.setdefault(node, []).append(f"{how} {host}:{client_port}")
         return {node: "; ".join(routes) for node, routes in descriptions.items()}
 
@@ -162,12 +186,12 @@ class Endpoints:
     def _divert(self, host: str, port: int) -> tuple[str, int]:
         """Return where a connection to this host must go instead. Raise OSError if it is meant for a container that is no node."""
         if destination := self._forwarded.get((host, port)):  # a client may have kept it from a time when the node was down
-            return self.endpoint(*destination)
+            return self._locate(*destination)
         if holders := self._holders.get(host.lower()):
             running = (node for node in holders if host.lower() in _list_hosts(self._snapshots[node]))
             node = next(running, holders[0])
             has_address = any(address == host for _, address in self._snapshots[node].addresses)
-            return (host, port) if has_address and node in self._proven else self.endpoint(node, port)
+            return (host, port) if has_address and node in self._proven else self._locate(node, port)
         if not self._is_local and _is_within(host, self._subnets):
             raise ConnectionRefusedError(errno.ECONNREFUSED, f"{host} is on the Engine's network, but is not a selected container")
         if self._is_copy and not self._leads_to_copy(host) and not is_own_address(host, port):

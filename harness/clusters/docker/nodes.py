@@ -19,6 +19,7 @@ from splitbrain.harness.clusters.docker.address_restore import AddressRestorer, 
 from splitbrain.harness.clusters.docker.created import CreatedContainers, make_tar, read_first_file
 from splitbrain.harness.clusters.docker.engine import Engine, format_api_error
 from splitbrain.harness.clusters.docker.exec_command import exec_in_container
+from splitbrain.harness.clusters.docker.home_addresses import HomeAddresses
 from splitbrain.harness.clusters.docker.images import helper_tag
 from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot, Inspector
 from splitbrain.harness.clusters.docker.logs.files import LogFiles
@@ -56,6 +57,7 @@ class NodeContainers:
         self._on_stop, self._on_snapshot = on_stop, on_snapshot
         self._inspecting = {node.name: threading.Lock() for node in nodes}  # an older answer must not replace a newer one
         self._inspector = Inspector(engine)
+        self._homes = HomeAddresses()
         self._by_name = {node.name: node for node in nodes}
         self._log_folder = logs
         self._logs = {node.name: self._open_log(node) for node in nodes}
@@ -90,6 +92,11 @@ class NodeContainers:
         with self._inspecting[node.name]:
             self.snapshots[node.name] = self.snapshots[node.name]._replace(came_from=addresses)
 
+    def release_addresses(self, node: Node) -> None:
+        """Let the Engine choose the container's addresses at its next start. Later starts keep those."""
+        self._homes.release(node.name, self.inspect(node))
+        self.inspect(node)
+
     def _open_log(self, node: Node) -> ServiceLog:
         return ServiceLog(self._engine, self._log_folder / node.name / "service.log", is_attached=self._created is None)
 
@@ -110,10 +117,8 @@ class NodeContainers:
                 if node.name not in self.snapshots:
                     raise
                 snapshot = self.snapshots[node.name]._replace(running=False, paused=False, pid=0, detail=REMOVED)
-            # Keep the addresses that the container had when it was first seen running. A recreated container starts afresh.
-            before = self.snapshots.get(node.name)
-            original_addresses = before.came_from if before is not None and before.container == snapshot.container else ()
-            snapshot = self.snapshots[node.name] = snapshot._replace(came_from=original_addresses or snapshot.homes)
+            came_from = self._homes.choose(node.name, self.snapshots.get(node.name), snapshot)
+            snapshot = self.snapshots[node.name] = snapshot._replace(came_from=came_from)
             self._on_snapshot(node.name, snapshot)
         return snapshot
 

@@ -24,6 +24,11 @@ class DockerSite:
             return self._created.address(node)
         return self._containers.snapshots[node.name].address
 
+    def list_addresses(self, node: Node) -> list[str]:
+        """Return the node's present addresses on all networks."""
+        assert self._endpoints is not None
+        return self._endpoints.list_addresses(node.name)
+
     def listen(self, node: Node) -> str:
         """Return the address that the node's service binds, which is its own."""
         return self.address(node)

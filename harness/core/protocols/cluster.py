@@ -246,6 +246,10 @@ class ClusterDefaults(Defaults, Protocol):
         """Return a context for a user's command. At its end, the cluster follows what the command has done to its nodes."""
         return nullcontext()
 
+    async def release_addresses(self, nodes: Sequence[str]) -> None:
+        """Let these nodes have any address at their next start, and keep that. `addresses.py` says what the calling fault must declare."""
+        return
+
     def retire(self, nodes: Sequence[str]) -> None:
         """Take note of the nodes that do not serve after the final heal."""
         return

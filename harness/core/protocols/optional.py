@@ -6,7 +6,7 @@ inherit from it. An extension need not inherit from anything, and may be older t
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Protocol
 
 
@@ -23,7 +23,7 @@ class Defaults(Protocol):
 
 
 class SiteDefaults(Protocol):
-    """The optional members of a `Site`, which only the servers of URLs need.
+    """The optional members of a `Site`, which only some sites need.
 
     No site inherits from it: a wrapper that leads `endpoint` through a relay would hand on a `named_endpoint` that avoids the relay.
     """
@@ -36,6 +36,10 @@ class SiteDefaults(Protocol):
     def named_endpoint(self, node: Any, port: int) -> tuple[str, int]:
         """Return the endpoint under the name that the user gave it."""
         return self.endpoint(node, port)
+
+    def list_addresses(self, node: Any) -> Sequence[str]:
+        """Return the node's addresses on all networks. Unless the site follows them, they are those that were detected."""
+        return node.instance.addresses if node.instance else ()
 
 
 class MembershipDefaults(Protocol):

@@ -63,3 +63,29 @@ def test_nothing_is_diverted_after_the_end(endpoints):
     endpoints.close()
     endpoints.follow("n1", DOWN)
     assert redirect_address((FIRST, PORT)) == (FIRST, PORT)
+
+
+def swap_addresses(endpoints):
+    for node, snapshot in [("n1", DOWN), ("n2", DOWN), ("n2", run_at(FIRST)), ("n1", run_at(SECOND))]:
+        endpoints.follow(node, snapshot)
+
+
+def test_a_kept_endpoint_follows_its_node_through_a_swap(endpoints):
+    endpoints.expect_moves()
+    endpoints.follow("n1", run_at(FIRST))
+    endpoints.follow("n2", run_at(SECOND))
+    kept = endpoints.endpoint("n1", PORT)
+    assert redirect_address(kept) == (FIRST, PORT)
+    swap_addresses(endpoints)
+    assert redirect_address(kept) == (SECOND, PORT)
+    assert redirect_address((FIRST, PORT)) == (FIRST, PORT), "an address that a server announces leads to whoever has it"
+
+
+def test_a_node_that_is_down_keeps_its_address_until_another_gets_it(endpoints):
+    endpoints.follow("n1", run_at(FIRST))
+    endpoints.follow("n1", DOWN)
+    assert endpoints.list_addresses("n1") == [FIRST]
+    endpoints.follow("n2", run_at(FIRST))
+    assert (endpoints.list_addresses("n1"), endpoints.list_addresses("n2")) == ([], [FIRST])
+    swap_addresses(endpoints)
+    assert (endpoints.list_addresses("n1"), endpoints.list_addresses("n2")) == ([SECOND], [FIRST])
