@@ -29,6 +29,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from typing import Any, ClassVar, Protocol, TypeVar
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
 from splitbrain.harness.core.protocols.target import Access, Leaders, Node, Recipe, Service, Site, Target
@@ -36,6 +37,7 @@ from splitbrain.harness.core.role_poll import extend_role_timeout, note_role_ans
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.install import install_hint
+from splitbrain.targets.memory_limit import MemoryBudget, get_memory_limit, list_limit_risks, note_max_heap, read_heap_budget
 from splitbrain.targets.preflight_errors import run_preflight
 from splitbrain.targets.tls import build_context
 
@@ -96,6 +98,11 @@ class Database(Target):
         """Return the nodes that claim to be primary."""
         raise NotImplementedError
 
+    @staticmethod
+    async def read_memory_budget(access: Access) -> MemoryBudget | None:
+        """Return the setting that bounds the server's memory, or None if it has none. The default knows only Java's heap."""
+        return await read_heap_budget(access)
+
     async def check_ready(self, access: Access) -> str | None:
         """Return None if the node is ready, else the reason. Any of REQUEST_ERRORS also means that it is not ready."""
         raise NotImplementedError
@@ -108,7 +115,8 @@ class Database(Target):
 
     @classmethod
     def recognise(cls, container: Container) -> Instance | None:
-        return cls.detect_instance(container)
+        instance = cls.detect_instance(container)
+        return None if instance is None else note_max_heap(instance, container)
 
     def service(self, node: Node, site: Site) -> Service:
         return self.build_service(node, site, self.opt)
@@ -121,6 +129,13 @@ class Database(Target):
 
     async def preflight(self, site: Site) -> Sequence[str]:
         return await run_preflight(self.survey(site))
+
+    async def read_standing_risks(self, access: Access) -> Sequence[Risk]:
+        limit = get_memory_limit(access)
+        if not limit or not self.serves(access.node):
+            return []
+        budget = await self.read_memory_budget(access)
+        return [] if budget is None else list_limit_risks(budget, limit)
 
     async def ready(self, access: Access) -> str | None:
         try:

@@ -248,7 +248,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     from splitbrain.harness.check.explanations.behind import explain_application
     from splitbrain.harness.check.explanations.unreached import list_unreached
     from splitbrain.harness.check.known.known_findings import match_known_finding, summarize_settings
-    from splitbrain.harness.check.remedies.fixes import select_fixes
+    from splitbrain.harness.check.remedies.fixes import list_standing_risks, select_fixes
     from splitbrain.harness.store.plan import read_plan
 
     context, folder = case.context, Path(case.path)
@@ -256,6 +256,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
         results.convergence, results.final_reads = _get_event_fields(context, "convergence"), _get_event_fields(context, "final-reads")
         results.nodes, results.services = read_node_labels(context.events), read_services(context.events)
         results.versions = _get_event_fields(context, "versions").get("nodes", {})
+        results.standing_risks = list_standing_risks(context.events)
         results.notes += [
             f"the run stopped at its first violation: {event['type']}" for event in context.events if event["event"] == "proved"
         ]

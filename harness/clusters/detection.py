@@ -178,7 +178,9 @@ def adopt_instance_options(target: Target, instances: Mapping[str, Instance]) ->
 def instance_for_node(instance: Instance, container: Container) -> Instance:
     """Return the instance as it is stored on a node: with its addresses and names, and without its options, which may be secret."""
     addresses, host_names = tuple(filter(None, container.networks.values())), instance.host_names or container.host_names
-    return msgspec.structs.replace(instance, options={}, addresses=addresses, host_names=host_names, logs=container.logs)
+    return msgspec.structs.replace(
+        instance, options={}, addresses=addresses, host_names=host_names, logs=container.logs, memory_limit=container.memory_limit
+    )
 
 
 def select_instance_nodes(nodes: Sequence[Node], instances: Mapping[str, Instance], containers: Mapping[str, Container]) -> list[Node]:

@@ -74,6 +74,7 @@ class RecordedRisks(msgspec.Struct):
     unread: dict[str, str] = {}
     fails_over: bool = False  # something should replace a failed primary
     unsynced: UnsyncedReplicas | None = None
+    standing: list[FoundRisk] = []  # those that no run provokes, so they never explain a violation
 
 
 class Fix(msgspec.Struct, omit_defaults=True):

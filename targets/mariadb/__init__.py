@@ -107,6 +107,7 @@ class Mariadb(SqlDatabase):
     find_primaries = staticmethod(topology.find_primaries)
     read_server_risks = staticmethod(fixes.read_server_risks)
     read_client_risks = staticmethod(fixes.read_client_risks)
+    read_memory_budget = staticmethod(fixes.read_memory_budget)
 
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__(options)

@@ -14,6 +14,7 @@ from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.mariadb import topology
 from splitbrain.targets.mariadb.group import read_member
 from splitbrain.targets.mariadb.variables import is_on, read_session_variables, read_variables
+from splitbrain.targets.memory_limit import SMALLER_CACHE_COST, MemoryBudget
 from splitbrain.targets.sql.replication_advice import PROMOTE_MOST_ADVANCED, describe_waiting_cost
 
 FLUSH = "innodb_flush_log_at_trx_commit"
@@ -111,3 +112,9 @@ async def read_client_risks(access: Access) -> list[Risk]:
 async def _read_variable(access: Access, name: str) -> str:
     async with topology.connect(access) as connection:
         return (await read_session_variables(connection, name)).get(name, "")
+
+
+async def read_memory_budget(access: Access) -> MemoryBudget | None:
+    """Return the size of the server's cache, or None if it does not tell."""
+    size = await _read_variable(access, "innodb_buffer_pool_size")
+    return MemoryBudget("innodb_buffer_pool_size", int(size), SMALLER_CACHE_COST) if size else None

@@ -85,6 +85,7 @@ class Mongodb(Database):
     inspect_system = staticmethod(preflight.inspect_mongodb)
     find_primaries = staticmethod(topology.find_primaries)
     read_client_risks = staticmethod(fixes.read_client_risks)
+    read_memory_budget = staticmethod(fixes.read_memory_budget)
 
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__(options)

@@ -14,7 +14,9 @@ import msgspec
 from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.database import REQUEST_ERRORS
+from splitbrain.targets.memory_limit import SMALLER_CACHE_COST, MemoryBudget
 from splitbrain.targets.mongodb import topology
+from splitbrain.targets.mongodb.reach import ask_if_allowed
 
 PRIMARY_ALONE = Risk(
     ("failover",),
@@ -63,3 +65,11 @@ def fit_to_members(handshake: Mapping[str, Any]) -> Risk:
     action = f'Replace {"the" if arbiters == 1 else "each"} arbiter by a member with data, and have clients write with w: "majority"'
     cost = f"{PRIMARY_ALONE.cost}; with an arbiter, none succeeds while one of the {with_data} members with data is down"
     return msgspec.structs.replace(PRIMARY_ALONE, action=action, cost=cost)
+
+
+async def read_memory_budget(access: Access) -> MemoryBudget | None:
+    """Return the size of the server's cache, or None if it does not tell."""
+    async with topology.connect(access) as connection:
+        status = await ask_if_allowed(connection, {"serverStatus": 1})
+    size = status.get("wiredTiger", {}).get("cache", {}).get("maximum bytes configured")
+    return MemoryBudget("wiredTigerCacheSizeGB", int(size), SMALLER_CACHE_COST) if size else None

@@ -96,6 +96,7 @@ class Postgres(SqlDatabase):
     find_primaries = staticmethod(topology.find_primaries)
     read_server_risks = staticmethod(fixes.read_server_risks)
     read_client_risks = staticmethod(fixes.read_client_risks)
+    read_memory_budget = staticmethod(fixes.read_memory_budget)
 
     @classmethod
     def read_url(cls, url: Url, options: Mapping[str, Any]) -> Sequence[Server]:

@@ -16,6 +16,7 @@ from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaul
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.database import require_primaries, serving_nodes
 from splitbrain.targets.http_get import get_json_object
+from splitbrain.targets.memory_limit import SMALLER_CACHE_COST, MemoryBudget
 from splitbrain.targets.postgres import topology
 from splitbrain.targets.postgres.standby_names import Receivers, format_names, read_receivers
 from splitbrain.targets.sql.replication_advice import PROMOTE_MOST_ADVANCED, describe_waiting_cost
@@ -219,3 +220,9 @@ def _get_manager(access: Access) -> str:
 
 def _count_standbys(access: Access) -> int:
     return len(serving_nodes(access.site)) - 1
+
+
+async def read_memory_budget(access: Access) -> MemoryBudget:
+    """Return the size of the server's cache."""
+    ((size,),) = await topology.ask(access, "select pg_size_bytes(current_setting('shared_buffers'))")
+    return MemoryBudget("shared_buffers", int(size), SMALLER_CACHE_COST)

@@ -25,6 +25,7 @@ from splitbrain.targets.database import PASSWORD_OPTION, TIDY_TIMEOUT_S, Databas
 from splitbrain.targets.rabbitmq import detect, fixes, limits, preflight, start, topology
 from splitbrain.targets.rabbitmq.client import QUEUE_TYPES, Publisher, QueueRegistry, RabbitClient
 from splitbrain.targets.rabbitmq.connection import DELIVERY_LIMIT, DOCS_URL, load_library
+from splitbrain.targets.rabbitmq.preflight import read_memory_budget
 from splitbrain.targets.rabbitmq.streams import StreamClient
 from splitbrain.targets.rabbitmq.url import read_amqp_url
 from splitbrain.targets.tls import TLS_OPTIONS
@@ -105,6 +106,7 @@ class RabbitMQ(Database):
     detect_instance = staticmethod(detect.detect_rabbitmq)
     build_service = staticmethod(start.build_service)
     read_client_risks = staticmethod(fixes.read_client_risks)
+    read_memory_budget = staticmethod(read_memory_budget)
     primaries = Target.primaries  # the harness recognises a system without primaries by this default method
 
     def __init__(self, options: Mapping[str, Any]) -> None:

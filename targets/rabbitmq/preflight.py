@@ -26,6 +26,7 @@ from splitbrain.harness.core.urls import SERVER_NAME, Server, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import display_name, display_names, serving_nodes
 from splitbrain.targets.membership import is_address_of, list_absent_members
+from splitbrain.targets.memory_limit import MemoryBudget
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer, login_hint
 from splitbrain.targets.rabbitmq.connection import LimitReached
 from splitbrain.targets.rabbitmq.limits import ApiRecords, BrokerState, add_limits
@@ -163,6 +164,14 @@ async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) ->
         raise await diagnose_no_answer(
             Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), node.port("client", PORT), error
         ) from error
+
+
+async def read_memory_budget(access: Access) -> MemoryBudget | None:
+    """Return the memory at which the brokers block publishers, or None if the management plugin does not tell."""
+    clusters = await _query_management_api([access.node], access.site, access.options, NODES_PATH)
+    # The plugin does not say which member has answered, so only the lowest watermark is certain to be reached here.
+    sizes = [member["mem_limit"] for members in clusters for member in members if isinstance(member.get("mem_limit"), int)]
+    return MemoryBudget("vm_memory_high_watermark", min(sizes), "publishers are blocked sooner") if sizes else None
 
 
 async def _query_management_api(nodes: Sequence[Node], site: Site, options: Mapping[str, Any], path: str) -> list[ApiResponse]:

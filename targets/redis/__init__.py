@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
@@ -32,7 +33,7 @@ from splitbrain.targets.database import (
     find_run_ids,
     serving_nodes,
 )
-from splitbrain.targets.redis import detect, fixes, start, topology
+from splitbrain.targets.redis import detect, fixes, standing_risks, start, topology
 from splitbrain.targets.redis.client import SCAN_PAGE_SIZE, RedisClient
 from splitbrain.targets.redis.connection import DOCS_URL, RedisConnection, load_library
 from splitbrain.targets.redis.forgotten import FORGOTTEN, find_forgotten_primaries
@@ -113,6 +114,7 @@ class Redis(Database):
     find_primaries = staticmethod(topology.find_primaries)
     read_server_risks = staticmethod(fixes.read_server_risks)
     read_client_risks = staticmethod(fixes.read_client_risks)
+    read_memory_budget = staticmethod(standing_risks.read_memory_budget)
 
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__(options)
@@ -177,6 +179,10 @@ class Redis(Database):
         answers = await topology.ask_all(serving_nodes(site), site, self.opt, "INFO")
         self._stats_before = {node: topology.parse_info(text) for node, text in answers.items()}
         return warnings
+
+    async def read_standing_risks(self, access: Access) -> Sequence[Risk]:
+        """Return the risks of eviction, of slow name lookups, and of the container's memory limit."""
+        return [*await standing_risks.read_standing_risks(access), *await super().read_standing_risks(access)]
 
     async def set_up(self, site: Site) -> None:
         """Find the shards of a Redis Cluster."""

@@ -49,21 +49,28 @@ class Memory(NamedTuple):
         """What a run does by reaching the limit."""
         return "evict existing keys" if self.evicts else "make it refuse other clients' writes"
 
+    def describe_limit(self) -> str:
+        """Return the limit and the policy."""
+        return f"{self.limit / MIB:.1f} MiB (maxmemory) with maxmemory-policy {self.policy}"
+
     def __str__(self) -> str:
-        return f"{self.used / MIB:.1f} of {self.limit / MIB:.1f} MiB (maxmemory) with maxmemory-policy {self.policy}"
+        return f"{self.used / MIB:.1f} of {self.describe_limit()}"
 
 
 def assess_memory(memories: Mapping[str, Memory], may_evict: bool) -> tuple[str, tuple[str, ...]]:
-    """Return (why no run may begin or "", warnings). `memories` is keyed by the name of each server that enforces its limit."""
+    """Return (why no run may begin or "", warnings). `memories` is keyed by the name of each server that enforces its limit.
+
+    A warning names neither the server nor its usage: they change between the runs of an assessment, which would then repeat it.
+    """
     unsafe, warnings = "", []
     for name, memory in memories.items():
         if memory.nearly_full and not may_evict:
             unsafe = unsafe or f"{name} uses {memory}: a run's writes would {memory.harm}"
         elif memory.limit and may_evict:
-            warnings.append(f"{name} uses {memory}: at the limit a run's writes {memory.harm}, and its own")
+            warnings.append(f"Redis may use {memory.describe_limit()}: at the limit a run's writes {memory.harm}, and its own")
         elif memory.limit:
-            warnings.append(f"{name} uses {memory}: a run stops writing near the limit, where it would {memory.harm}")
-    return unsafe, tuple(warnings)
+            warnings.append(f"Redis may use {memory.describe_limit()}: a run stops writing near the limit, where it would {memory.harm}")
+    return unsafe, tuple(dict.fromkeys(warnings))
 
 
 class EvictionGuard:

@@ -156,12 +156,12 @@ async def _add_limits(report: Survey, site: Site, infos: InfoByNode, options: Ma
     report = report._replace(connections_per_client=1 if options["reads"] == "primary" else 2)
     folders = {access.node.name: (server.config or {}).get("dir") for access, server in zip(accesses, servers, strict=True)}
     report = report._replace(data_folders={node: (folder,) for node, folder in folders.items() if folder})
-    if all(map(_is_persistence_switched_off, servers)):
+    if all(map(is_persistence_switched_off, servers)):
         report = report._replace(cache='save ""')
     return add_reach(report, servers, str(options.get("database") or 0))
 
 
-def _is_persistence_switched_off(server: ServerFacts) -> bool:
+def is_persistence_switched_off(server: ServerFacts) -> bool:
     """Return whether the owner has turned snapshots off, and there is no append-only file."""
     if server.info.get("aof_enabled") != "0" or (server.config or {}).get("save") != "":
         return False

@@ -12,7 +12,7 @@ from splitbrain.targets.mongodb.connection import PRIMARY
 from splitbrain.targets.postgres import preflight as postgres
 from splitbrain.targets.postgres.reach import SLOTS_SQL
 from splitbrain.targets.redis import reach as redis
-from splitbrain.targets.redis.preflight import _build_survey, _is_persistence_switched_off
+from splitbrain.targets.redis.preflight import _build_survey, is_persistence_switched_off
 from splitbrain.targets.sql.reach import Reach
 
 NOW = datetime(2025, 1, 1)
@@ -74,7 +74,7 @@ def test_the_default_workload_reads_under_load_unless_writes_can_be_lost(aof, wi
     ],
 )
 def test_only_an_explicit_setting_makes_redis_a_cache(version, aof, config, is_cache):
-    assert _is_persistence_switched_off(redis.ServerFacts("db", {"redis_version": version, "aof_enabled": aof}, config, [], [])) is is_cache
+    assert is_persistence_switched_off(redis.ServerFacts("db", {"redis_version": version, "aof_enabled": aof}, config, [], [])) is is_cache
 
 
 async def inspect_replica_set(hello, status=(), **replies):

@@ -75,6 +75,12 @@ def list_open_risks(run: Path, failure: Failure) -> list[Fix]:
     return _list_risks(events, mechanisms)
 
 
+def list_standing_risks(events: Events) -> list[Fix]:
+    """Return the risks that this run recorded, and that no failure provokes."""
+    serving = _list_serving(events)
+    return [_make_fix(found, "", serving, events) for found in _read_recorded(events).standing]
+
+
 def list_companions(fixes: Sequence[Fix], events: Events) -> list[Fix]:
     """Return the servers' other risks that would lose the same writes once these fixes are made."""
     mechanisms = {mechanism for fix in fixes for mechanism in COMPANIONS.get(fix.mechanism, ())}
@@ -177,7 +183,7 @@ def _get_cause(match: Match) -> str:
     return GENERAL_CASES.get(match.mechanism, match.mechanism)
 
 
-def _make_fix(found: FoundRisk, mechanism: Mechanism, read_nodes: Collection[str], events: Events) -> Fix:
+def _make_fix(found: FoundRisk, mechanism: str, read_nodes: Collection[str], events: Events) -> Fix:
     is_attached = any(event["event"] == "overrides" for event in events)
     says = found.risk.says
     if not set(found.nodes).issuperset(read_nodes):

@@ -120,6 +120,7 @@ def _container(node: Node, inspected: Mapping[str, Any], processes: Sequence[tup
         no_restart=risks.breaks,
         on_restart=tuple(risks.changes),
         host_names=tuple(filter(None, [config.get("Hostname"), *aliases])),
+        memory_limit=int((inspected.get("HostConfig") or {}).get("Memory") or 0),
     )
 
 

@@ -53,6 +53,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     mounts     mount point -> "" if a restart keeps its files, or else what it is: "a tmpfs, which a restart empties"
     mount_sources  each of `volumes` -> the volume's name, or the path on the host; only Docker tells these
     health_watcher  what may restart it once it seems unhealthy, such as "a liveness probe"; "" if nothing was found
+    memory_limit  the bytes of memory that it may use; 0 if it has no limit. Only Docker tells this
     """
 
     name: str
@@ -79,6 +80,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     mounts: Mapping[str, str] = {}
     mount_sources: Mapping[str, str] = {}
     health_watcher: str = ""
+    memory_limit: int = 0
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "processes", tuple(map(strip_emulator, self.processes)))
@@ -126,6 +128,7 @@ class Instance(msgspec.Struct, frozen=True):
     settings   what else the target has read in the container and needs later; it must have no secrets
     is_shared  it is a server of one of the `helpers`, and is a node only if this system uses it, as Kafka may use a ZooKeeper
     early_exits  what it logs before it gives up a start by design -> why it does, as a clause; in Docker, a run then starts it again
+    memory_limit  the container's `memory_limit`; filled in by the caller
     """
 
     system: str
@@ -145,6 +148,7 @@ class Instance(msgspec.Struct, frozen=True):
     settings: Mapping[str, str] = {}
     is_shared: bool = False
     early_exits: Mapping[str, str] = {}
+    memory_limit: int = 0
 
     def __hash__(self) -> int:
         """Hash without the mappings, so that a node with an instance can be a dictionary key."""

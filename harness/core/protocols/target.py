@@ -514,6 +514,13 @@ class Target:
         """Return the risks in how clients use this node, such as a weak write concern. Called like `read_server_risks`."""
         return ()
 
+    async def read_standing_risks(self, access: Access) -> Sequence[Risk]:
+        """Return this node's settings that do harm in a way that no run provokes, such as eviction. They need no mechanisms.
+
+        Called like `read_server_risks`, but also for the nodes that serve no clients. They never fail a verdict.
+        """
+        return ()
+
     def find_unsynced_replicas(self, site: Site) -> UnsyncedReplicas | None:
         """Return the nodes with the run's data, if the manual promises durability only by replication. Called after `set_up`.
 

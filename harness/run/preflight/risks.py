@@ -39,9 +39,10 @@ async def record_risks(setup: Setup, access: Access, emit: Callable[[str, Mappin
     if setup.application is not None:
         recorded.found = [_qualify_client_risk(each) if each.client else each for each in recorded.found]
     recorded.unsynced = target.find_unsynced_replicas(access.site)
+    recorded.standing = await read_standing_risks(target, access)
     for caveat in target.list_caveats():
         emit("untested", {"says": caveat})
-    if recorded.found or recorded.unread or recorded.unsynced:
+    if recorded.found or recorded.unread or recorded.unsynced or recorded.standing:
         emit(RISKS_EVENT, msgspec.to_builtins(recorded))
 
 
@@ -58,6 +59,14 @@ async def read_risks(target: Target, accesses: Sequence[Access], *, of_servers: 
         await _add_risks(recorded, target.read_server_risks, accesses, client=False)
     await _add_risks(recorded, target.read_client_risks, accesses, client=True)
     return recorded
+
+
+async def read_standing_risks(target: Target, access: Access) -> list[FoundRisk]:
+    """Return the standing risks of all nodes. One that does not answer is left out: no fix can be missing for that."""
+    accesses = [target.access(node, access.site, scale_limit(SETTINGS_TIMEOUT_S)) for node in access.site.nodes]
+    recorded = RecordedRisks()
+    await _add_risks(recorded, target.read_standing_risks, accesses, client=False)
+    return recorded.found
 
 
 async def _add_risks(recorded: RecordedRisks, hook: RiskHook, accesses: Sequence[Access], *, client: bool) -> None:

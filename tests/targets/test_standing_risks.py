@@ -1,0 +1,105 @@
+"""Settings that do harm in a way that no run provokes are found, and their repaired twins are not."""
+
+import asyncio
+
+import pytest
+
+import splitbrain as sb
+from splitbrain.harness.clusters.detection import instance_for_node
+from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.targets.memory_limit import MIB, MemoryBudget, list_limit_risks
+from splitbrain.targets.redis import standing_risks, topology
+from splitbrain.targets.redis.memory import Memory, assess_memory
+from tests.targets.accesses import make_accesses
+
+SENTINEL = sb.Instance("Redis", "sentinel", serves=False, ports={"sentinel": 26379}, memory_limit=48 * MIB)
+
+
+def read_risks(name, instance, is_copy=True):
+    target_class = load_target_class(name)
+    target = target_class({key: option.default for key, option in get_declared_options(target_class).items()})
+    access = make_accesses(instance, **target.opt)[0]
+    access.site.is_copy = is_copy
+    risks = asyncio.run(target.read_standing_risks(access))
+    assert all(risk.action and risk.cost for risk in risks)
+    return risks
+
+
+def imitate_server(monkeypatch, maxmemory, policy, aof="1", save=""):
+    async def ask(access, *words):
+        if words[0] == "INFO":
+            fields = {"role": "master", "redis_version": "7.0.15", "aof_enabled": aof, "maxmemory": maxmemory, "maxmemory_policy": policy}
+            return "\r\n".join(f"{name}:{value}" for name, value in fields.items())
+        return ["save", save] if words == ("CONFIG", "GET", "save") else []
+
+    monkeypatch.setattr(topology, "ask", ask)
+    monkeypatch.setattr("splitbrain.targets.redis.reach.ask", ask)
+
+
+@pytest.mark.parametrize(
+    ("maxmemory", "policy", "aof", "save", "is_risk"),
+    [
+        (16 * MIB, "allkeys-lru", "1", "", True),
+        (16 * MIB, "allkeys-random", "0", "3600 1", True),
+        (16 * MIB, "allkeys-lru", "0", "", False),  # a cache
+        (16 * MIB, "volatile-lru", "1", "", False),
+        (16 * MIB, "noeviction", "1", "", False),
+        (0, "allkeys-lru", "1", "", False),
+    ],
+)
+def test_eviction_of_kept_data(monkeypatch, maxmemory, policy, aof, save, is_risk):
+    imitate_server(monkeypatch, maxmemory, policy, aof, save)
+    assert ["noeviction" in risk.action for risk in read_risks("redis", sb.Instance("Redis"))] == ([True] if is_risk else [])
+
+
+@pytest.mark.parametrize(("limit", "maxmemory", "is_risk"), [(48, 0, True), (48, 48, True), (48, 64, True), (48, 24, False), (0, 0, False)])
+def test_redis_that_grows_to_its_containers_limit(monkeypatch, limit, maxmemory, is_risk):
+    imitate_server(monkeypatch, maxmemory * MIB, "noeviction")
+    instance = instance_for_node(sb.Instance("Redis"), sb.Container(name="jobs", memory_limit=limit * MIB))
+    assert ["48 MiB" in risk.says for risk in read_risks("redis", instance)] == ([True] if is_risk else [])
+
+
+def test_a_budget_without_a_limit_is_no_risk():
+    assert list_limit_risks(MemoryBudget("maxmemory", 0, "cost"), 0) == []
+
+
+@pytest.mark.parametrize(("options", "is_risk"), [(["-Xmx1G"], True), (["-Xmx1G", "-Xmx256m"], False), (["-Xms1G"], False)])
+def test_a_java_heap_that_outgrows_its_container(options, is_risk):
+    process = ("/usr/bin/java", *options, "org.apache.zookeeper.server.quorum.QuorumPeerMain", "zoo.cfg")
+    container = sb.Container(name="zk", processes=(process,), ports=(2181,), memory_limit=512 * MIB)
+    instance = instance_for_node(load_target_class("zookeeper").recognise(container), container)
+    assert ["-Xmx is 1024 MiB" in risk.says for risk in read_risks("zookeeper", instance)] == ([True] if is_risk else [])
+
+
+@pytest.mark.parametrize(
+    ("resolves", "announces", "shown", "is_copy", "expected"),
+    [
+        ("yes", "yes", "first", True, [standing_risks.NAMED_PRIMARY]),
+        ("yes", "no", "10.0.0.2", True, [standing_risks.PERHAPS_NAMED_PRIMARY]),
+        ("yes", "yes", "10.0.0.2", True, []),
+        ("no", "no", "10.0.0.2", True, []),
+        (None, None, "10.0.0.2", True, []),  # Redis 6.0
+        ("yes", "yes", "first", False, []),
+    ],
+)
+def test_a_sentinel_that_looks_up_its_primary(monkeypatch, resolves, announces, shown, is_copy, expected):
+    async def ask(access, *words, sentinel):
+        value = {"resolve-hostnames": resolves, "announce-hostnames": announces}[words[-1]]
+        if value is None:
+            raise sb.Definite("ERR Unknown sentinel subcommand")
+        return [words[-1], value]
+
+    async def read_monitored_primary(site, options, node):
+        return {"ip": shown}
+
+    monkeypatch.setattr(topology, "ask", ask)
+    monkeypatch.setattr(topology, "read_monitored_primary", read_monitored_primary)
+    assert read_risks("redis", SENTINEL, is_copy) == expected
+
+
+def test_the_warning_about_maxmemory_is_the_same_in_each_run():
+    first = assess_memory({"copy1_db_1": Memory(1 * MIB, 64 * MIB, "allkeys-lru")}, may_evict=False)
+    later = assess_memory({"copy2_db_1": Memory(2 * MIB, 64 * MIB, "allkeys-lru")}, may_evict=False)
+    assert first == later
+    assert len(first[1]) == 1
