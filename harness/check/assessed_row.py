@@ -8,6 +8,8 @@ from collections.abc import Iterator, Mapping
 
 from splitbrain.harness.check.losses.write_account import may_hide_loss
 from splitbrain.harness.core.durations import format_upper_bound
+from splitbrain.harness.core.failures import get_expectation
+from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import CUT_SHORT, OTHER_REASON, Reason
@@ -27,6 +29,8 @@ def judge_row(part: Part, results: Results, is_cache: bool, accepted: Mapping[st
     row = AssessedRow(part.service, part.failure, results.valid is True, says=part.says, part=part.folder)
     _add_loss(row, results)
     _add_downtime(row, results)
+    _add_anomalies(row, results)
+    _add_costs(row, results)
     if part.steps:
         _add_other_steps(row, results)
     if results.valid is False:
@@ -107,6 +111,26 @@ def _add_downtime(row: AssessedRow, results: Results) -> None:
         margin_s = min(outage.precision_s, row.fault_s / 2)  # a short absence may be within the precision
         began_before_heal = outage.from_s + margin_s < cost.healing_s  # otherwise the node's return may have caused it
         row.down_until_healed = began_before_heal and outage.to_s >= cost.healing_s
+
+
+def _add_anomalies(row: AssessedRow, results: Results) -> None:
+    ended = [period.to_s - period.from_s for period in results.several_primaries if period.to_s is not None]
+    row.two_primaries_s = round(sum(ended, 0.0), 3)
+    row.two_primaries_remain = len(ended) < len(results.several_primaries)
+    if results.staleness is not None:
+        row.stale_reads, row.stale_s = results.staleness.stale, results.staleness.max_s
+
+
+def _add_costs(row: AssessedRow, results: Results) -> None:
+    """Add what the project has never asked for. The row's downtime must be known."""
+    row.left_down, row.cures = list(results.left_down), list(results.cures)
+    cost = find_main_cost(results)
+    if not row.left_down or not row.down_until_healed or cost is None:
+        return
+    # If Docker starts some of the failed nodes, nothing shows that those alone would not serve again.
+    are_all_hit = get_expectation(row.failure) is Expectation.RETURN
+    needed = cost.primaries if cost.primaries and not are_all_hit else results.names
+    row.stays_down = {results.names.get(node, node) for node in needed}.issubset(row.left_down)
 
 
 def _measure_recovery(cost: FaultCost, results: Results) -> float | None:

@@ -191,6 +191,9 @@ def _combine_parts(folder: Path, rows: Sequence[AssessedRow], parts: Mapping[str
     results.broken = _unite([finding.type for finding in row.findings if finding.fails] for row in rows)
     fixes = {(row.service, fix.says, fix.action): fix for row in rows if row.valid is False for fix in parts[row.part].fixes}
     results.fixes = list(fixes.values())
+    results.left_down = _unite(own.left_down for own in played)
+    results.cures = _unite(own.cures for own in played)
+    results.standing_risks = list({risk.action: risk for own in reversed(played) for risk in own.standing_risks}.values())
     results.checkers = _combine_checkers(played)
     results.coverage = _combine_coverage(played)
     results.not_ = _unite(own.not_ for own in played)

@@ -50,6 +50,13 @@ class AssessedRow(msgspec.Struct):
     not_recovered  the nodes that stayed broken
     reasons        why it is unknown
     risks          if nothing was lost: the settings by which this failure can lose writes all the same
+    left_down      the services that Docker would have left down; `recovered_s` then counts from their start by Splitbrain
+    stays_down     writes resumed only because Splitbrain started those, so `writes_down_s` is only a lower bound
+    two_primaries_s  the seconds in all for which more nodes than usual were seen to claim to be primary, as far as those times ended
+    two_primaries_remain  they still did at the end
+    stale_reads    how many reads missed a write that was acknowledged before they began; null if that was not measured
+    stale_s        the greatest age of such a write; null likewise
+    cures          what would spare the project the costs of this row that fail nothing
     """
 
     service: str
@@ -68,6 +75,13 @@ class AssessedRow(msgspec.Struct):
     findings: list[RowFinding] = []
     reasons: list[Reason] = []
     risks: list[Fix] = []
+    left_down: list[str] = []
+    stays_down: bool = False
+    two_primaries_s: float = 0.0
+    two_primaries_remain: bool = False
+    stale_reads: int | None = None
+    stale_s: float | None = None
+    cures: list[Fix] = []
 
 
 class Assessed(msgspec.Struct):

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED
 from splitbrain.harness.check.assessment import lacks_only_time
+from splitbrain.harness.core.failures import get_expectation
+from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.verdict import CUT_SHORT
-from splitbrain.harness.report.assessment.rows import describe_service, explain_unpromised_loss, get_assessed
+from splitbrain.harness.report.assessment.rows import describe_service, explain_unpromised_loss, get_assessed, waits_for_node
 from splitbrain.harness.report.violations import has_lost_only_unacknowledged
 from splitbrain.harness.store.accepted_rows import LOST_WRITE, OUTAGE_TYPES
 from splitbrain.harness.store.assessed_rows import AssessedRow
@@ -34,13 +36,32 @@ def write_headline(results: Results) -> str:
     assessed = get_assessed(results)
     deciding = {row.service for row in (*results.assessment, *assessed.episodes) if row.valid == results.valid}
     services = sorted(assessed.services, key=lambda service: (service.name not in deciding, bool(service.cache)))
-    clauses = [
-        f"{describe_service(service)} {_describe_outcome(results, service)}{_describe_unpromised(results, service)}" for service in services
-    ]
+    clauses = [_describe_service_outcome(results, service) for service in services]
     headline = "; ".join(clauses) or "no failure was played"
     if results.valid == "unknown" and any(reason.code == CUT_SHORT for reason in results.reasons):
         headline = f"the run was cut short: {headline}"
     return escape_line(headline)
+
+
+def _describe_service_outcome(results: Results, service: AssessedService) -> str:
+    outcome = f"{describe_service(service)} {_describe_outcome(results, service)}{_describe_unpromised(results, service)}"
+    return "; ".join([outcome, *_list_costs(results, service)])
+
+
+def _list_costs(results: Results, service: AssessedService) -> Iterator[str]:
+    """Yield a clause for each outage that fails nothing, because the project has nothing that should prevent it."""
+    rows = [row for row in results.assessment if row.service == service.name and row.valid is True]
+    if staying := sum(row.stays_down for row in rows):
+        yield f"it stays down after {staying}, as Docker would not start it"
+    elif left := sum(bool(row.left_down) for row in rows):
+        yield f"a container stays down after {left}, as Docker would not start it"
+    waiting = [row for row in rows if waits_for_node(row) and not row.stays_down]
+    if service.nodes > 1 and service.no_takeover and any(get_expectation(row.failure) is Expectation.TAKEOVER for row in waiting):
+        yield "nothing takes over from its primary"
+    for row in rows:
+        is_avoidable = row.cures and not row.left_down
+        if is_avoidable and row.down_until_healed and get_expectation(row.failure) in (Expectation.NO_OUTAGE, Expectation.RECOVERY):
+            yield f"writes stop while {row.says}"
 
 
 def _describe_unpromised(results: Results, service: AssessedService) -> str:

@@ -6,7 +6,7 @@ import json
 import math
 import re
 import shlex
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
@@ -44,6 +44,7 @@ ACCEPT_LABEL = "to accept"
 ACCEPT_HINT = "# put these lines into a file and add --accept FILE; a bound is optional"
 BOUND_FACTOR = 2  # a suggested bound leaves room for the differences between runs
 MIN_BOUND_S = 2
+MAX_CLAUSES = 3
 
 
 def describe_findings(results: Results) -> Iterator[Part]:
@@ -57,8 +58,10 @@ def describe_findings(results: Results) -> Iterator[Part]:
     caches = [service for service in assessed.services if service.cache]
     yield "cache", [f"{cache.name} has {cache.cache}, so its losses fail nothing; with --max-loss 0s they do" for cache in caches]
     yield "failover", _describe_takeovers(results)
+    yield "stays down", _collect(results, _describe_left_down)
     yield "shutdown", _collect(results, lambda row, own: own.coverage.get("forced_stops", ()))
-    yield "known risk", _collect(results, lambda row, own: _describe_risks(results, row))
+    yield "known risk", [*_collect(results, lambda row, own: _describe_risks(results, row)), *_describe_standing_risks(results)]
+    yield "not played", _describe_omissions(results)
     yield "episodes", list(_describe_episodes(results))
     if results.valid is not False:
         yield "tested", list(dict.fromkeys(describe_system(results.parts[row.part]) for row in list_played(results)))
@@ -98,9 +101,10 @@ def describe_advice(results: Results) -> Iterator[Part]:
     rows = list_played(results)
     failed = [row for row in rows if row.valid is False]
     yield "fix", _collect(results, lambda row, own: _describe_fixes(results, row, own))
+    yield "cure", _collect(results, lambda row, own: _describe_cures(results, row))
     override = get_assessed(results).override
-    if override is not None and (failed or any(row.risks for row in rows)):
-        advised = {fix.action for fix in results.fixes}
+    if override is not None and (failed or any(row.risks or row.cures for row in rows)):
+        advised = {fix.action for fix in (*results.fixes, *results.cures)}
         yield "further fix", [f"{override.file} has this too: {action}" for action in override.applied if action not in advised]
         yield "caution", override.cautions
         yield "try the fix", [_quote_command(override.command)]
@@ -118,11 +122,19 @@ def _collect(results: Results, describe: Callable[[AssessedRow, Results], Iterab
         own = results.parts[row.part]
         for sentence in dict.fromkeys(filter(None, describe(row, own))):
             rows_by_sentence.setdefault((row.service, label_nodes(sentence, own.names)), []).append(row)
-    lines = []
-    for (_, sentence), (first, *others) in rows_by_sentence.items():
-        names = [name_row(results, first), *(row.says for row in others)]
-        lines.append(f"{', or '.join(names)}: {sentence}")
-    return lines
+    return [f"{_name_rows(results, rows)}: {sentence}" for (_, sentence), rows in rows_by_sentence.items()]
+
+
+def _name_rows(results: Results, rows: Sequence[AssessedRow]) -> str:
+    """Return some rows of one service as clauses, or by their shorter names if they are many."""
+    first, *others = rows
+    if len(rows) <= MAX_CLAUSES:
+        return ", or ".join([name_row(results, first), *(row.says for row in others)])
+    return _add_service(results, first.service, ", ".join(row.failure for row in rows))
+
+
+def _add_service(results: Results, service: str, text: str) -> str:
+    return f"{service}: {text}" if len(get_assessed(results).services) > 1 else text
 
 
 def _collect_standing(results: Results, label: str) -> list[str]:
@@ -197,6 +209,40 @@ def _describe_risks(results: Results, row: AssessedRow) -> list[str]:
     """Describe a row's risks, without the advice that the fixes give anyway."""
     advised = {fix.action for fix in results.fixes}
     return [risk.says if risk.action in advised else risk.describe() for risk in row.risks]
+
+
+def _describe_standing_risks(results: Results) -> list[str]:
+    """Describe each risk that no row can provoke once, in the words of the first run that has found it."""
+    sentences: dict[tuple[str, str], str] = {}
+    for row in list_played(results):
+        own = results.parts[row.part]
+        for risk in own.standing_risks:
+            sentences.setdefault((row.service, risk.action), _add_service(results, row.service, label_nodes(risk.describe(), own.names)))
+    return list(sentences.values())
+
+
+def _describe_left_down(row: AssessedRow, own: Results) -> list[str]:
+    if not row.left_down or row.valid is False:  # a finding has its own sentence
+        return []
+    return [f"Docker would not start {', '.join(row.left_down)} again, so Splitbrain did"]
+
+
+def _describe_cures(results: Results, row: AssessedRow) -> list[str]:
+    """Describe a row's cures, except those that a finding needs anyway."""
+    advised = {fix.action for fix in results.fixes}
+    return [cure.describe() for cure in row.cures if cure.action not in advised]
+
+
+def _describe_omissions(results: Results) -> list[str]:
+    """Name the failures that do not apply or were left out, with one sentence for each service."""
+    names: dict[str, dict[str, list[str]]] = {}
+    for part in get_assessed(results).not_played:
+        if not part.is_missing and part.failure != EPISODES:
+            names.setdefault(part.service, {}).setdefault(part.not_played, []).append(part.failure)
+    return [
+        _add_service(results, service, "; ".join(f"{', '.join(failures)} ({reason})" for reason, failures in by_reason.items()))
+        for service, by_reason in names.items()
+    ]
 
 
 def _describe_lasting_primaries(row: AssessedRow, own: Results) -> list[str]:

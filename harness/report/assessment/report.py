@@ -127,6 +127,7 @@ class AssessmentReport(RunReport):
             ("accepted", [finding.accepted for finding in row.findings]),
             ("not accepted", [finding.exceeds for finding in row.findings]),
             ("known risk", [risk.describe() for risk in row.risks]),
+            ("cure", [cure.describe() for cure in row.cures]),
             (remarks.ACCEPT_LABEL, list(remarks.list_accept_lines(row, own))),
             ("path", [own.path]),
         ]

@@ -17,14 +17,17 @@ from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.fault_costs import LOSS_UNPROMISED
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.report.assessment.columns import align_cells, fit_columns
 from splitbrain.harness.report.fault_costs import COLUMN_GAP, MAX_UNSTATED_PRECISION_S, NOTHING, describe_accepted_loss
 from splitbrain.harness.report.summary import describe_headline
 from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, AssessedService, Part
 from splitbrain.harness.store.results import Results
 
-HEADING = ("failure", "writes down", "lost writes", "recovered", "verdict")
-UNTIL_BACK = "until it is back"
+HEADING = ("failure", "writes down", "lost writes", "anomalies", "recovered", "verdict")
+UNTIL_BACK, WHILE_IT_LASTS, STAYS_DOWN = "until it is back", "while it lasts", "stays down"
+NO_ANOMALY = "none"
+REPLICAS_DIFFER = "replicas-differ"
 
 
 class TableRow(NamedTuple):
@@ -91,18 +94,22 @@ def describe_absence(part: Part) -> str:
 
 def describe_figures(results: Results, row: AssessedRow) -> str:
     """Return a row's verdict and figures without the table's heading."""
-    *figures, verdict = _list_cells(row, results.parts[row.part])
-    return f"{verdict} ({_join_figures(figures)})"
+    return _describe_cells(_list_cells(row, results.parts[row.part]))
 
 
-def _join_figures(figures: Sequence[str]) -> str:
-    return "; ".join(f"{title}: {cell}" for title, cell in zip(HEADING[1:], figures, strict=False) if cell != NOTHING)
+def _describe_cells(cells: Sequence[str]) -> str:
+    *figures, verdict = cells
+    titled = [f"{title}: {cell}" for title, cell in zip(HEADING[1:], figures, strict=False) if cell not in (NOTHING, NO_ANOMALY)]
+    return f"{verdict} ({'; '.join(titled)})"
 
 
 def list_table_rows(results: Results, service: AssessedService) -> Iterator[TableRow]:
-    """Yield the lines of one service, in the order of the declared failures. Those of a later release follow."""
+    """Yield the lines of one service, in the order of the declared failures. Those of a later release follow.
+
+    A failure without a row has a line only if it should have had one. The remarks name the others.
+    """
     played = {row.failure: row for row in results.assessment if row.service == service.name}
-    absent = {part.failure: part for part in get_assessed(results).not_played if part.service == service.name}
+    absent = {part.failure: part for part in get_assessed(results).not_played if part.service == service.name and part.is_missing}
     reason_above = ""
     absent.pop(EPISODES, None)
     for failure in dict.fromkeys([*list_failure_names(), *played, *absent]):
@@ -112,7 +119,7 @@ def list_table_rows(results: Results, service: AssessedService) -> Iterator[Tabl
             reason_above = ""
         elif part := absent.get(failure):
             why = describe_absence(replace(part, not_played="as above") if part.not_played == reason_above else part)
-            yield TableRow(escape_line(part.says), (), "unknown" if part.is_missing else "muted", escape_line(why))
+            yield TableRow(escape_line(part.says), (), "unknown", escape_line(why))
             reason_above = part.not_played
 
 
@@ -125,33 +132,30 @@ def choose_style(row: AssessedRow) -> str:
     """Return the page's class for a row's verdict."""
     if row.valid is False:
         return "invalid"
-    return "valid" if row.valid is True and not row.findings and not row.risks else "unknown"
+    has_cost = row.findings or row.risks or row.left_down or row.cures
+    has_anomaly = row.two_primaries_s or row.two_primaries_remain or row.stale_reads
+    return "valid" if row.valid is True and not has_cost and not has_anomaly else "unknown"
 
 
 def format_table(results: Results, width: int) -> list[str]:
-    """Return the aligned table. If it is too wide, each row's figures stand below its failure."""
+    """Return the aligned table. If it is too wide even with wrapped cells, each row's figures stand below its failure."""
     tables = [(service, list(list_table_rows(results, service))) for service in get_assessed(results).services]
     indent = "  " if len(tables) > 1 else ""
-    grid = [HEADING, *((indent + row.says, *row.cells) for _, rows in tables for row in rows)]
-    widths = [max(len(cells[column]) for cells in grid if column < len(cells)) for column in range(len(HEADING))]
-    fits = sum(widths) + len(COLUMN_GAP) * (len(widths) - 1) <= width
-    lines = [_align(HEADING, widths)] if fits else []
+    no_cells = [""] * (len(HEADING) - 1)
+    widths = fit_columns(HEADING, [[indent + row.says, *(row.cells or no_cells)] for _, rows in tables for row in rows], width)
+    lines = align_cells(HEADING, widths) if widths else []
     for service, rows in tables:
         if len(tables) > 1:
             lines += textwrap.wrap(escape_line(describe_service(service)), width)
         for row in rows:
             says = indent + row.says
-            if not fits:
-                lines += [says, *_wrap(row.why or _join_figures(row.cells), indent + "  ", width)]
+            if not widths:
+                lines += [says, *_wrap(row.why or _describe_cells(row.cells), indent + "  ", width)]
             elif row.why:
                 lines += _wrap(row.why, says.ljust(widths[0]) + COLUMN_GAP, width)
             else:
-                lines.append(_align([says, *row.cells], widths))
+                lines += align_cells([says, *row.cells], widths)
     return lines
-
-
-def _align(cells: Sequence[str], widths: Sequence[int]) -> str:
-    return COLUMN_GAP.join(map(str.ljust, cells, widths)).rstrip()
 
 
 def _wrap(text: str, prefix: str, width: int) -> list[str]:
@@ -159,7 +163,8 @@ def _wrap(text: str, prefix: str, width: int) -> list[str]:
 
 
 def _list_cells(row: AssessedRow, own: Results) -> list[str]:
-    return [_format_downtime(row, own), _format_loss(row, own), _format_recovery(row, own), format_row_verdict(row, own)]
+    figures = [_format_downtime(row, own), _format_loss(row, own), _format_anomalies(row), _format_recovery(row, own)]
+    return [*figures, format_row_verdict(row, own)]
 
 
 def waits_for_node(row: AssessedRow) -> bool:
@@ -167,21 +172,30 @@ def waits_for_node(row: AssessedRow) -> bool:
     return row.down_until_healed and get_expectation(row.failure) in (Expectation.NO_OUTAGE, Expectation.TAKEOVER)
 
 
+def waits_for_end(row: AssessedRow) -> bool:
+    """Return whether a row's downtime is only as long as the run kept up a failure that takes no node away."""
+    return row.down_until_healed and get_expectation(row.failure) is Expectation.RECOVERY
+
+
 def _format_downtime(row: AssessedRow, own: Results) -> str:
     cost = find_main_cost(own)
     if cost is None or cost.writes is None:
         return "not measured"
+    if row.stays_down:
+        return STAYS_DOWN
     outage = cost.writes
     text = format_seconds(outage.down_s)
     if not outage.ended:
         text = f"to the end (over {text})"
     elif waits_for_node(row):
         text = UNTIL_BACK
+    elif waits_for_end(row):
+        text = WHILE_IT_LASTS
     elif outage.precision_s > MAX_UNSTATED_PRECISION_S:
         text += f" ±{outage.precision_s:.1f}"
     if outage.keys:
         text += ", some keys"
-    if outage.others_s >= MAX_UNSTATED_PRECISION_S and not waits_for_node(row):
+    if outage.others_s >= MAX_UNSTATED_PRECISION_S and not waits_for_node(row) and not waits_for_end(row):
         text += f", {format_seconds(outage.down_s + outage.others_s)} in all"
     return text
 
@@ -203,6 +217,26 @@ def _format_loss(row: AssessedRow, own: Results) -> str:
     return f"{text}, but at risk" if row.risks else text
 
 
+def _format_anomalies(row: AssessedRow) -> str:
+    anomalies = []
+    if row.two_primaries_remain:
+        anomalies.append("two primaries to the end")
+    elif row.two_primaries_s:
+        anomalies.append(f"two primaries for {_format_brief_time(row.two_primaries_s)}")
+    if row.stale_reads and row.stale_s is not None:
+        anomalies.append(f"reads {_format_brief_time(row.stale_s)} stale")
+    if any(finding.type == REPLICAS_DIFFER for finding in row.findings):
+        anomalies.append("replicas differ")
+    if anomalies:
+        return ", ".join(anomalies)
+    return NOTHING if row.stale_reads is None else NO_ANOMALY
+
+
+def _format_brief_time(seconds: float) -> str:
+    """Format the time of something that did occur, so never as 0."""
+    return format_seconds(max(seconds, 0.1))
+
+
 def _format_recovery(row: AssessedRow, own: Results) -> str:
     if len(row.not_recovered) == 1:
         return f"never: {row.not_recovered[0]}"
@@ -210,7 +244,9 @@ def _format_recovery(row: AssessedRow, own: Results) -> str:
         return f"never: {format_count(len(row.not_recovered), 'node')}"
     if NOT_RECOVERED in own.broken:
         return "no"
-    return NOTHING if row.recovered_s is None else format_seconds(row.recovered_s)
+    if row.recovered_s is None:
+        return NOTHING
+    return f"by Splitbrain, {format_seconds(row.recovered_s)}" if row.left_down else format_seconds(row.recovered_s)
 
 
 def explain_unpromised_loss(own: Results) -> str:

@@ -11,9 +11,9 @@ import splitbrain as sb
 from splitbrain.harness.cli.commands.heal_scope import select_run
 from splitbrain.harness.cli.stored_verdict import choose_history_run
 from splitbrain.harness.core.fixes import Fix, Override
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.verdict import Primaries, Reason, Staleness
 from splitbrain.harness.report.assessment.folder import finish_folder
-from splitbrain.harness.report.assessment.rows import UNTIL_BACK, format_progress, format_table
+from splitbrain.harness.report.assessment.rows import STAYS_DOWN, UNTIL_BACK, format_progress, format_table
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.assessment import AssessedService, find_leading_part, write_assessment
 from testkit.harness.assessments import LOG_LINE, SAYS, SimulatedAssessment, simulate_failure, simulate_weak_cluster
@@ -22,7 +22,7 @@ from tests.harness.foreign import get
 from tests.harness.junit_rules import find_violations
 from tests.harness.scripted_runs import run_cli
 
-ROWS = list(SAYS.values())[:5]
+PLAYED = [SAYS[name] for name in ("replica-restart", "primary-kill", "primary-isolation", "power-cut")]
 
 
 def finish(assessment):
@@ -41,7 +41,7 @@ def weak(tmp_path_factory):
 def test_the_table_comes_first_and_no_finding_hides_another(weak, capsys, command):
     code, out, err = run_cli(capsys, command, weak.folder.parent / "latest")
     assert (code, err) == (1, "")
-    assert [line.strip().split("   ")[0] for line in out.splitlines()[2:7]] == ROWS
+    assert [line.strip().split("   ")[0] for line in out.splitlines()[2:6]] == PLAYED
     assert LOG_LINE in out and "it could destroy existing data" in out
 
 
@@ -73,7 +73,7 @@ def test_ci_gets_a_case_for_each_row_and_the_table(weak, tmp_path, capsys, monke
         "db: power-cut": "failure",
     }
     first_lines = (tmp_path / "summary.md").read_text().splitlines()[:10]
-    assert all(says in "".join(first_lines) for says in ROWS)
+    assert all(says in "".join(first_lines) for says in PLAYED)
 
 
 def test_the_indices_of_results_refer_to_the_history_beside_them(weak):
@@ -207,3 +207,41 @@ def test_a_remark_on_valid_rows_is_shown_once(tmp_path):
     results = finish(assessment)
     assert "".join(text for _, text in make_report(results).list_parts()).count("api restarted by itself") == 1
     assert results.valid is True and "application-restarted" in {reason.code for reason in results.reasons}
+
+
+def test_a_server_that_docker_would_not_start_has_not_simply_recovered(tmp_path):
+    assessment = SimulatedAssessment(tmp_path).play("primary-kill", down_s=8).play("power-cut", down_s=8)
+    for own in assessment.parts.values():
+        own.nodes = {node: f"db{node[1]}" for node in ("n1", "n2", "n3")}
+        own.left_down, own.cures = ["db1"], [Fix("db1 has no restart policy", "Set restart")]
+    results = finish(assessment)
+    assert results.valid is True
+    assert [row.stays_down for row in results.assessment] == [True, False]  # the other two might serve after a power cut
+    kill, power_cut = (format_progress(results, part) for part in assessment.record.parts)
+    assert STAYS_DOWN in kill and STAYS_DOWN not in power_cut
+    assert "Splitbrain" in kill and "Splitbrain" in power_cut
+    report = make_report(results)
+    assert STAYS_DOWN in report.describe_headline() and report.format_run().count("Set restart") == 1
+
+
+def test_two_primaries_and_stale_reads_are_in_the_row_and_in_its_results(tmp_path):
+    assessment = SimulatedAssessment(tmp_path).play("primary-kill").play("primary-isolation")
+    _, split = assessment.parts.values()
+    split.several_primaries = [Primaries(["n1", "n2"], 5.0, 9.5), Primaries(["n1", "n2"], 11.0, 14.0)]
+    split.staleness = Staleness(reads=90, stale=12, max_s=3.2)
+    results = finish(assessment)
+    rows = json.loads(results.to_json())["assessment"]
+    assert [(row["two_primaries_s"], row["stale_reads"], row["stale_s"]) for row in rows] == [(0, None, None), (7.5, 12, 3.2)]
+    for width in (58, 90, 116, 200):
+        lines = format_table(results, width)
+        assert max(map(len, lines)) <= width
+        assert {"7.5", "3.2"} <= set(" ".join(lines).split())
+
+
+def test_a_risk_that_no_row_provokes_is_said_once(tmp_path):
+    assessment = SimulatedAssessment(tmp_path).play("primary-stop").play("primary-kill")
+    for used, own in enumerate(assessment.parts.values()):
+        own.standing_risks = [Fix(f"it evicts keys, and uses {used} MB", "Set noeviction")]
+    results = finish(assessment)
+    assert (results.valid, len(results.standing_risks)) == (True, 1)
+    assert make_report(results).format_run().count("Set noeviction") == 1

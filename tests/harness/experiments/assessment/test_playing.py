@@ -19,6 +19,7 @@ from splitbrain.harness.core import defaults, fault_gate, registry
 from splitbrain.harness.core.aliases import list_node_aliases
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.failures import list_failure_names
+from splitbrain.harness.core.failures.declaration import Failure
 from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.verdict import AtEnd, Reason, join_reasons
@@ -44,12 +45,15 @@ COMPLETE_RUN = single_run.complete_run
 
 @pytest.fixture
 def project(tmp_path, monkeypatch):
-    """`outcomes`, `codes` and `surveys_after` say what each failure leads to. Their keys may also be (target, failure)."""
+    """`outcomes`, `codes` and `surveys_after` say what each failure leads to. Their keys may also be (target, failure).
+
+    Only the failures in `applicable` can apply, so that a new declaration changes none of these tests.
+    """
     project = imitate_project(tmp_path, monkeypatch)
     project.survey = project.fresh_survey = HEALTHY
     project.outcomes, project.codes, project.surveys_after, project.setups = {}, {}, {}, []
     project.started = project.removed = 0
-    project.max_starts = 9
+    project.max_starts, project.applicable = 9, set(ROWS)
     Path("cluster.yaml").write_text('{"services": {}, "networks": {}}')
 
     @contextlib.contextmanager
@@ -77,6 +81,11 @@ def project(tmp_path, monkeypatch):
         results = replace(Results(1, str(folder), True, at_end=[AtEnd("adds", 100)]), **outcome)
         return single_run.RunEnd(folder, results, project.codes.get(plan.failure, results.exit_code))
 
+    def design(failure, *arguments, original=Failure.design):
+        designed = original(failure, *arguments)
+        return designed if failure.name in project.applicable else designed._replace(inapplicable="it does not apply")
+
+    monkeypatch.setattr(Failure, "design", design)
     monkeypatch.setattr(facts, "provide_copy", provide_copy)
     monkeypatch.setattr(fault_gate, "list_registered", registry.list_registered)
     monkeypatch.setattr(single_run, "complete_run", complete_run)
@@ -109,16 +118,21 @@ def read_results():
 
 
 def read_omissions():
-    """Leave out the one failure that never applies to this project."""
+    """Leave out the failures that never apply to this project."""
     parts = read_results()["assessed"]["not_played"]
-    return {part["failure"]: part["not_played"] for part in parts if part["failure"] != "controller-kill"}
+    return {part["failure"]: part["not_played"] for part in parts if part["failure"] in (*ROWS, "episodes")}
 
 
 @pytest.mark.parametrize(
     ("words", "played"),
     [
         (COPY, [*ROWS, "default"]),
-        (RUNNING, [*ROWS[:-1], "default"]),
+        (RUNNING, [*ROWS[:-2], "default"]),
+        ([*RUNNING, "--nemesis", "assess,primary-freeze,power-cut"], ["primary-freeze"]),
+        ([*COPY, "--nemesis", "power-cut,primary-kill"], ["primary-kill", "power-cut"]),
+        ([*COPY, "--nemesis", "assess,default,power-cut"], ["power-cut", "default"]),
+        ([*COPY, "--nemesis", "assess,-replica-restart"], ROWS[1:]),
+        ([*COPY, "--nemesis", "-power-cut"], [*ROWS[:-1], "default"]),
         ([*COPY, *ALONE], ROWS),
         (["etcd", *COPY, "--nemesis", "assess,default"], [*ROWS, "default"]),
         (["etcd", "--cluster", "docker", *ALONE], ROWS),
@@ -145,7 +159,7 @@ def test_each_declared_failure_is_either_played_or_listed(project, capsys, words
     rows = [part for part in parts if part["failure"] != "episodes"]
     assert sorted(row["failure"] for row in rows) == sorted(list_failure_names())
     printed = capsys.readouterr().out
-    assert all(row["says"] in printed for row in rows)
+    assert all(row["says"] in printed or row["failure"] in printed for row in rows)
 
 
 def test_each_row_has_one_fault_and_a_load_that_counts_losses(project):
@@ -241,14 +255,20 @@ def test_a_new_primary_with_other_settings_gets_a_fresh_copy(project, command, c
 def test_the_gate_holds_for_an_assessment(project, words):
     project.fresh_survey = IN_MEMORY
     main(["run", *RUNNING, *words])
-    assert set(list_played(project)) - {"default"} == {"primary-isolation", "primary-freeze"}
+    assert set(list_played(project)) - {"default"} == {"primary-isolation"}
     assert "only in memory" in read_omissions()["primary-kill"]
+
+
+def test_naming_a_row_does_not_open_the_gate(project):
+    project.fresh_survey = IN_MEMORY
+    main(["run", *RUNNING, "--nemesis", "assess,primary-kill,primary-freeze"])
+    assert list_played(project) == ["primary-freeze"]
 
 
 def test_data_that_arrives_between_rows_is_protected(project):
     project.surveys_after = {"replica-restart": IN_MEMORY}
     main(["run", *RUNNING, *ALONE])
-    assert list_played(project) == ["replica-restart", "primary-isolation", "primary-freeze"]
+    assert list_played(project) == ["replica-restart", "primary-isolation"]
 
 
 def test_a_risk_that_appears_between_rows_needs_consent(project):
@@ -322,7 +342,15 @@ def test_an_accepted_finding_hides_no_new_one(project):
 
 @pytest.mark.parametrize(
     "words",
-    [["--nemesis", "assess,kill"], [*ALONE, "--time-limit", "9"], ["--accept", "none.toml"], ["--accept", "a", "--nemesis", "kill"]],
+    [
+        ["--nemesis", "default,-power-cut"],
+        ["--nemesis", "power-cut,-power-cut"],
+        ["--nemesis", "assess,-powercut"],
+        ["--nemesis", "assess,kill"],
+        [*ALONE, "--time-limit", "9"],
+        ["--accept", "none.toml"],
+        ["--accept", "a", "--nemesis", "kill"],
+    ],
 )
 def test_a_mistake_is_refused_before_a_copy_starts(project, words):
     assert (main(["run", *COPY, *words]), project.started) == (254, 0)
