@@ -65,6 +65,7 @@ class Database(Target):
 
     client_type: ClassVar[type]
     fully_replicated: ClassVar[bool] = True
+    replicas_catch_up: ClassVar[bool] = True
 
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__(options)

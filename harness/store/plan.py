@@ -74,7 +74,8 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     workload_options: dict[str, Any] = {}
     # "extended" is the load of the default faults (harness/run/planning/default_load.py).
     # "legacy" is that of a plan that an earlier release stored.
-    load_style: Literal["", "extended", "legacy"] = ""
+    # "row" is that of a row of an assessment, with reads beside it (harness/core/row_events.py).
+    load_style: Literal["", "extended", "legacy", "row"] = ""
     compose: str = ""  # a running project; `locate_compose_files` moves files from here to the next field
     compose_files: list[str] = []  # this and the next three describe a disposable copy, as in `CopySource`
     profile: list[str] = []

@@ -266,6 +266,7 @@ def _raise_unknown_model(path: Path, history: History) -> NoReturn:
 
 
 def _read_run_case(folder: Path, request: CheckRequest) -> Case:
+    from splitbrain.harness.check.jobs.row_checkers import list_row_checkers
     from splitbrain.harness.store.plan import is_recorded, locate_files, read_plan
     from splitbrain.harness.store.resolve import make_workload
     from splitbrain.harness.store.stored_checkers import load_target_checkers, reject_code_in_options
@@ -305,6 +306,7 @@ def _read_run_case(folder: Path, request: CheckRequest) -> Case:
     if plan.crash:  # its load stops at the crash
         run_checkers = [spec for spec in run_checkers if spec.name != AVAILABILITY]
     run_checkers.sort(key=lambda spec: spec.name == AVAILABILITY)  # it must not delay the start of `coverage`, which takes longer
+    run_checkers += list_row_checkers(plan, request.consistency)
     workload_specs = workload.judges()
     if expected == plan.promised and any(event["event"] == "overwrites" for event in events):  # see `Promise.overwrites`
         workload_specs = [CheckerSpec(spec.name, {"overwrites": True}) if spec.name == "list-append" else spec for spec in workload_specs]

@@ -9,7 +9,8 @@ therefore been there from the start. Example: n1 at 0.0 s, and n1 and n3 at 0.5 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
 from math import inf
 from typing import Any, NamedTuple
 
@@ -87,6 +88,18 @@ class Polls:
         """Return whether a poll found two claimants of one role."""
         shards = [self._shard_of[node] for node in poll.primaries if node in self._shard_of]
         return len(set(shards)) < len(shards) or len(poll.primaries) > self.usual_count
+
+    def list_contenders(self, claimants: Collection[str]) -> list[str]:
+        """Return those of these claimants that certainly compete for one role, sorted.
+
+        Among several usual primaries of unnamed shards, one more may just have been given a shard of its own.
+        """
+        if len(claimants) <= self.usual_count:
+            return []
+        if not self._shard_of:
+            return sorted(claimants) if self.usual_count == 1 else []
+        counts = Counter(self._shard_of[node] for node in claimants if node in self._shard_of)
+        return sorted(node for node in claimants if node in self._shard_of and counts[self._shard_of[node]] > 1)
 
     def list_overlaps(self) -> list[Primaries]:
         """Return the periods in which several nodes claimed one role."""

@@ -220,6 +220,7 @@ class Target:
     settle_s    the minimum time between the heal and the final reads
     majority_outage_s  the longest outage that it promises while a majority of its nodes is unaffected; None if it promises none
     identical_replicas  True if it promises that its replicas end up identical, so that a lasting difference is an anomaly
+    replicas_catch_up  True if each replica should get its primary's data, so that a row of an assessment fails if one is stuck
     passive_reads  True if a read repairs and changes nothing, so that the samples after a fault may read any key, or a whole set
     is_current_when_ready  True if `ready` succeeds only on a node that has caught up, so that waits can end early without `in_sync`
     routes_to_leaders  True if its clients must reach each node themselves, so that --via cannot work
@@ -254,6 +255,7 @@ class Target:
     settle_s: float = 0.0
     majority_outage_s: float | None = None
     identical_replicas: bool = False
+    replicas_catch_up: ClassVar[bool] = False
     passive_reads: bool = False
     is_current_when_ready: ClassVar[bool] = False
     routes_to_leaders: ClassVar[bool] = False

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.failures.declaration import Design, Failure
+from splitbrain.harness.core.row_events import ROW_LOAD
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.experiments.assessment.wishes import explain_unwanted
 from splitbrain.harness.run.planning.default_load import find_loss_workload
@@ -34,7 +35,7 @@ def list_row(request: Request, service: str, failure: Failure, decision: Decisio
 def set_up_row(decision: Decision, failure: Failure) -> Setup:
     """Return the run of one failure. Raise UsageError if the user's options do not fit the system."""
     request = decision.request
-    plan = replace(decision.make_plan(), failure=failure.name, time_limit=IDLE_LIMIT_S, stop_on_anomaly=False, load_style="")
+    plan = replace(decision.make_plan(), failure=failure.name, time_limit=IDLE_LIMIT_S, stop_on_anomaly=False, load_style=ROW_LOAD)
     if not request.plan.workload and not request.plan.workload_options:  # such options are meant for the usual workload
         plan = replace(plan, workload=find_loss_workload(load_target_class(plan.target).workloads) or plan.workload)
     # The limits depend on the failure's steps, and those on the system's layout, which only a set-up can tell.

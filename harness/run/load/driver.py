@@ -19,6 +19,7 @@ import msgspec
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.generators import Thread
 from splitbrain.harness.core.op import NEMESIS
+from splitbrain.harness.core.row_events import ROW_LOAD
 from splitbrain.harness.core.service import get_recovery_allowance_s
 from splitbrain.harness.core.util.deadlines import run_until_stopped
 from splitbrain.harness.run.applications.hidden_losses import Reader
@@ -32,6 +33,7 @@ from splitbrain.harness.run.planning.tracing import count_places
 from splitbrain.harness.run.preflight.fault_notices import announce_decisions
 from splitbrain.harness.run.progress.episode_round import EndWhen, sleep_until
 from splitbrain.harness.run.recovery.heal_worker import AWAIT_RECOVERY, HEAL_ALL
+from splitbrain.harness.run.recovery.row_end import RowEnd
 from splitbrain.harness.run.watchers.call_log import store_calls
 from splitbrain.harness.run.workers.interpreter import SECOND, Interpreter
 from splitbrain.harness.store.journal import Journal
@@ -216,7 +218,14 @@ class LoadDriver:
         await parts.hidden_losses.search(reader, inputs.interrupted)
         final.report_doubles_coverage()
         if not inputs.interrupted.is_set():
+            await self._end_row()
             await parts.system.rejoins.probe_last_time()
+
+    async def _end_row(self) -> None:
+        inputs, system = self._inputs, self._parts.system
+        if self._plan.load_style == ROW_LOAD and system.may_probe:
+            row_end = RowEnd(self._plan, system, inputs.workload.context.prefix, self._events, inputs.view.say, inputs.interrupted)
+            await row_end.wait(self._healer.unrecovered)
 
 
 def _on_nemesis(script: list[Any]) -> gen.Generator:

@@ -1,0 +1,14 @@
+"""Chooses the checkers that a row of an assessment has in addition to those of any run."""
+
+from __future__ import annotations
+
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.core.row_events import ROW_LOAD
+from splitbrain.harness.store.plan import Plan
+
+
+def list_row_checkers(plan: Plan, consistency: str) -> list[CheckerSpec]:
+    """Return them; none for another run, or for a row that an earlier release stored."""
+    if plan.load_style != ROW_LOAD:
+        return []
+    return [CheckerSpec("two-primaries")]
