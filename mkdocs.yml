@@ -85,6 +85,7 @@ nav:
       - guides/platforms.md
   - Test a cluster:
       - guides/copies.md
+      - guides/assessment.md
       - guides/failover.md
       - guides/schedules.md
       - guides/compose.md
