@@ -33,6 +33,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.idle_faults import NOT_MEASURED, describe_idle_fault
 from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.check.timeline.operator_commands import COMMAND, explain_untested_commands, list_commands
+from splitbrain.harness.check.timeline.recycled_logs import describe_held_logs
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.clusters.backends.crash_states import list_crash_states
 from splitbrain.harness.clusters.backends.damaged_files import damaged_in
@@ -135,7 +136,7 @@ class Coverage:
         facts["not_exercised"] = [*remarks, *_describe_lapses(faults), *forced_stops]
         if reasons:
             return Verdict("unknown", reasons=reasons, facts=facts)
-        return Verdict(True, reasons=list(_list_limits(faults, idle_events)), facts=facts)
+        return Verdict(True, reasons=[*_list_limits(faults, idle_events), *describe_held_logs(intervals)], facts=facts)
 
 
 def _account_for_episodes(faults: dict[str, dict[str, Any]], context: CheckContext) -> dict[str, Any]:
@@ -220,6 +221,7 @@ def _summarize_fault_kind(kind: str, request: dict[str, Any], intervals: Sequenc
     lapses = [interval.unverified for interval in of_kind if interval.in_place and interval.unverified]
     evidences = [interval.evidence for interval in of_kind if interval.in_place]
     unaffected = {node: why for evidence in evidences for node, why in (evidence.get("left_whole") or {}).items()}
+    is_impossible = bool(of_kind) and all(interval.evidence.get("impossible") for interval in of_kind)  # only an attempt could tell
     along = {name: None for evidence in evidences for names in (evidence.get("along") or {}).values() for name in names}
     return {
         **({"left_whole": unaffected} if unaffected else {}),
@@ -227,7 +229,7 @@ def _summarize_fault_kind(kind: str, request: dict[str, Any], intervals: Sequenc
         **({"along": list(along)} if along else {}),
         **({"unverified": len(lapses), "unverified_why": lapses[0]} if lapses else {}),
         **{key: request[key] for key in ("withheld", "danger") if key in request},
-        "possible": bool(request.get("possible", True)),
+        "possible": bool(request.get("possible", True)) and not is_impossible,
         "asked": len(of_kind),
         "in_place": sum(interval.in_place for interval in of_kind) - len(lapses),
         "exercised": sum(interval.in_place and interval.exercised for interval in of_kind),

@@ -6,7 +6,7 @@ Only these names are public and stable. Every module below `splitbrain` is priva
                  UnsweptAction,
                  Compacted; its consistency model: Promise, OBJECTS, TRANSACTIONS; detection in containers: Container, Instance, Survey;
                  connection URLs: Url, Server; a store without a server: Embedded; a setting that a verdict can blame: Risk;
-                 its replication: NotLeader, Shard, SnapshotLogs
+                 its replication: NotLeader, Shard, SnapshotLogs, Recycling
     invariants   over the status of a target's nodes: NeverDecreases, OneVotePerTerm, OneLeaderPerTerm, SameStateAtIndex; your own: Holds,
                  HoldsOverTime; their base class: StatusInvariant
     a workload   Workload, WorkloadContext, Completion, Require, CheckerSpec, Op, on_every_node, insist; modules: capabilities, generators
@@ -72,6 +72,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.fault_backend import ClockChange as ClockChange
     from splitbrain.harness.core.protocols.fault_backend import FaultPlane as FaultPlane
     from splitbrain.harness.core.protocols.impact import Impact as Impact
+    from splitbrain.harness.core.protocols.log_recycling import Recycling as Recycling
     from splitbrain.harness.core.protocols.maintenance import UnsweptAction as UnsweptAction
     from splitbrain.harness.core.protocols.promise import OBJECTS as OBJECTS
     from splitbrain.harness.core.protocols.promise import TRANSACTIONS as TRANSACTIONS
@@ -165,6 +166,7 @@ _HOME = {
     "Promise": "splitbrain.harness.core.protocols.promise",
     "ReadAfterWrite": "splitbrain.harness.core.protocols.conditions",
     "Recipe": "splitbrain.harness.core.protocols.target",
+    "Recycling": "splitbrain.harness.core.protocols.log_recycling",
     "Recovery": "splitbrain.harness.core.protocols.conditions",
     "Require": "splitbrain.harness.check.interface.protocol",
     "Result": "splitbrain.harness.core.protocols.capabilities",

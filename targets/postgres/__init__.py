@@ -38,7 +38,9 @@ from splitbrain.targets.postgres.connection import PORT, load_library
 from splitbrain.targets.postgres.dialect import DIALECT, FIRST_VERSIONS
 from splitbrain.targets.postgres.isolation import PostgresAdapter
 from splitbrain.targets.postgres.promises import PROMISES
+from splitbrain.targets.postgres.streaming import is_primary_or_streaming
 from splitbrain.targets.postgres.url import read_postgres_url
+from splitbrain.targets.postgres.wal_recycling import recycle_wal
 from splitbrain.targets.sql.client import APPENDS_OPTION, schema_name
 from splitbrain.targets.sql.isolation.measure import measure_table
 from splitbrain.targets.sql.statements import Statements
@@ -94,6 +96,7 @@ class Postgres(SqlDatabase):
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_postgres)
     find_primaries = staticmethod(topology.find_primaries)
+    recycle_log = staticmethod(recycle_wal)
     read_server_risks = staticmethod(fixes.read_server_risks)
     read_client_risks = staticmethod(fixes.read_client_risks)
     read_memory_budget = staticmethod(fixes.read_memory_budget)
@@ -193,7 +196,7 @@ class Postgres(SqlDatabase):
         if not self.serves(access.node):
             return await topology.ping(access)
         try:
-            ((is_ready,),) = await topology.ask(access, "select not pg_is_in_recovery() or exists (select from pg_stat_wal_receiver)")
+            is_ready = await is_primary_or_streaming(access)
         except Definite as error:
             if not str(error).startswith("42501"):  # it answers, but this user may not see more
                 raise

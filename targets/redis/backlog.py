@@ -17,9 +17,9 @@ FILLER = "0" * (64 << 10)
 SLACK_BYTES = MB  # from Redis 7, the backlog is trimmed in blocks, and a little at a time
 
 
-async def overrun_backlog(access: Access, hash_tag: str = "") -> Recycling:
-    """Overwrite one key until the backlog no longer has the present offset. In a Redis Cluster, `hash_tag` selects a slot of this node."""
-    key = f"{topology.KEY_PREFIX}filler{hash_tag}"  # without the run's prefix, so that no dump of a replica has it
+async def overrun_backlog(access: Access, shard_key: str) -> Recycling:
+    """Overwrite one key until the backlog no longer has the present offset. In a cluster, `shard_key` has a hash tag of this node."""
+    key = f"{topology.KEY_PREFIX}filler-{shard_key}"  # it does not begin with the run's prefix, so no dump of a replica has it
     async with topology.connect(access) as connection:
         info = topology.parse_info(await connection.ask("INFO"))
         if "repl_backlog_first_byte_offset" not in info:

@@ -28,6 +28,7 @@ SKIP_REASONS = {
     "upgrade": "no target",
     "membership": "no target",
     "maintenance": "no target",
+    "log_recycling": "no target",
     "clients": "clients",
     "command": "no cluster",
 }

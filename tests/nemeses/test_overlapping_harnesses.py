@@ -57,7 +57,7 @@ volumes: {{first: {{}}, second: {{}}, third: {{}}, written: {{}}}}
 
 def choose_fault(project, rng):
     """Return the arguments that name a fault and its nodes."""
-    kinds = sorted(set(list_registered("faults")) - DAMAGING_FAULTS - REFUSED_FAULTS - {"command", "maintenance"})
+    kinds = sorted(set(list_registered("faults")) - DAMAGING_FAULTS - REFUSED_FAULTS - {"command", "maintenance", "log_recycling"})
     kind = rng.choice([*kinds, rng.choice(sorted(DAMAGING_FAULTS)), rng.choice(sorted(REFUSED_FAULTS))])
     if kind in DAMAGING_FAULTS:
         return [kind, "--nodes", *list_containers(project, "scribe")]

@@ -22,6 +22,7 @@ PARTICIPLES = {
     "flap": "on flapping links",
     "io_error": "hit by an I/O error",
     "kill": "killed",
+    "log_recycling": "made to recycle its log",
     "loss": "on lossy links",
     "maintenance": "under maintenance",
     "membership": "removed from the cluster",

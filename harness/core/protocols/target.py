@@ -15,12 +15,13 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 import msgspec
 
 from splitbrain.harness.core.durations import AssumedSeconds
-from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.errors import Unsupported, UsageError
 from splitbrain.harness.core.fixes import Risk, UnsyncedReplicas
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.protocols.containers import Container, Instance, Launch, Survey
+from splitbrain.harness.core.protocols.log_recycling import Recycling
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
 from splitbrain.harness.core.protocols.recipe import Recipe as Recipe
@@ -485,6 +486,14 @@ class Target:
         A sweep crashes them too, except each `UnsweptAction`.
         """
         return {}
+
+    async def recycle_log(self, access: Access) -> Recycling:
+        """Make this primary drop the log that it is writing now, as time and traffic would, and check whether it is gone.
+
+        It is called while a replica is away, and never on a system that the run did not start. Change no setting, and do not exceed a
+        retention that the owner has chosen and no replica could survive: return it in `held_by`. Raise `Unsupported` if there is no way.
+        """
+        raise Unsupported(f"{self.name} has no `recycle_log` method")
 
     def unpromised(self) -> Mapping[str, str]:
         """Return the effects of faults that the system does not promise to survive, such as "disk:power", each with the reason.

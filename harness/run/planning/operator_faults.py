@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.protocols.log_recycling import LOG_RECYCLING
 from splitbrain.harness.core.protocols.shards import list_shards
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.store.plan import Plan
@@ -24,6 +25,20 @@ def restrict_mechanisms(mechanisms: Mapping[str, Mechanism], target: Target) -> 
     if target.maintenance():
         return mechanisms
     return {**mechanisms, MAINTENANCE: Mechanism(MAINTENANCE, works=False, why=f"{target.name} declares no maintenance actions")}
+
+
+def can_recycle_log(target: Target) -> bool:
+    """Return whether the target has a `recycle_log` of its own."""
+    return type(target).recycle_log is not Target.recycle_log
+
+
+def describe_log_recycling(plan: Plan, target: Target) -> Mechanism:
+    """Return the mechanism of `log_recycling`, which is the target's, and no cluster's."""
+    if plan.is_borrowed:
+        return Mechanism(LOG_RECYCLING, works=False, why="it could cost a replica its log for good, so it needs a copy: --compose FILE")
+    if not can_recycle_log(target):
+        return Mechanism(LOG_RECYCLING, works=False, why=f"{target.name} has no `recycle_log` method")
+    return Mechanism(LOG_RECYCLING, "the target's own requests")
 
 
 def find_reservations(plan: Plan, target: Target) -> dict[str, str]:

@@ -14,7 +14,8 @@ from splitbrain.harness.core.fault_gate import Clearance, format_warnings
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.store.events import EventLog
 
-EFFECTS_NEEDING_OWN_NODES = (EFFECTS_NEEDING_VOLUME - {"disk:slow"}) | {"version", "membership"}  # no borrowed system has these
+# No borrowed system has these.
+EFFECTS_NEEDING_OWN_NODES = (EFFECTS_NEEDING_VOLUME - {"disk:slow"}) | {"version", "membership", "log_recycling"}
 
 
 def confirm_named_faults(setup: Setup, confirmed: bool) -> Setup:

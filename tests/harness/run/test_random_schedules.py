@@ -18,7 +18,18 @@ SYSTEMS = [
     pytest.param("etcd --cluster docker", id="etcd", marks=IN_DOCKER),
 ]
 KINDS = ("partition,kill,pause", "clock,pause,restart", "partition,delay,loss", "kill,slow_cpu,partition", "stop,clock,partition")
-UNSURVIVABLE_FAULTS = {"bit_flip", "chunks", "truncate", "upgrade", "membership", "dns", "command", "delete", "maintenance"}
+UNSURVIVABLE_FAULTS = {
+    "bit_flip",
+    "chunks",
+    "truncate",
+    "upgrade",
+    "membership",
+    "dns",
+    "command",
+    "delete",
+    "maintenance",
+    "log_recycling",
+}
 PATTERNS_ON = "-o mode=lww -o r=2 -o w=2 -o read_repair=blocking -o hints=true -o repair=0.7 -o compaction=0.5"
 SHOP = "a shop"
 SAFE_SETTINGS = {

@@ -16,6 +16,7 @@ UNSUPPORTED_EFFECTS = {
     "disk:slow": "it needs to write to the node's control groups, which the agent pod does not mount",
     "disk:damage": "damage to a persistent volume cannot be undone, and other pods may use the volume",
     "clock:real": "it would set the clock of the Kubernetes node, which all its pods share; remove real = true",
+    "log_recycling": "it could cost a replica its log for good",
     "version": "it would change the workload's image, and the user's workloads stay as they are",
     "membership": "it would change the workload's members, and the user's workloads stay as they are",
 }
