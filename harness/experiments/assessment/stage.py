@@ -15,8 +15,10 @@ from splitbrain.harness.core.protocols.copies import CopyDiscarded
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.experiments.assessment.services import Service, list_services
+from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.facts import Facts, inspect_selection, open_system
 from splitbrain.harness.run.preparation.request import Request
+from splitbrain.harness.run.preparation.selection import UNTOUCHED
 from splitbrain.harness.run.preparation.survey import BROKEN_PREFIX, SystemReport
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import get_faulted_plan
@@ -28,26 +30,34 @@ class Stage:
     """The system on which the rows are played. `resources` must hold nothing but the `open_system` that gave the facts."""
 
     def __init__(self, request: Request, facts: Facts, resources: ExitStack) -> None:
-        self._request, self._facts, self._resources = request, facts, resources
+        self.request, self._facts, self._resources = request, facts, resources
         self.services = {service.name: service for service in list_services(request, facts)}
 
     @property
     def is_replaceable(self) -> bool:
         """Whether a fresh system can be had."""
-        return not self._request.plan.is_borrowed
+        return not self.request.plan.is_borrowed
 
     def renew(self) -> None:
         """Replace the copy. Raise SplitbrainError if the new one does not start, or has other services."""
-        if not self._request.plan.compose_files:  # each run creates its own nodes
+        if not self.request.plan.compose_files:  # each run creates its own nodes
             return
         with contextlib.suppress(CopyDiscarded), self._resources.pop_all():
             raise CopyDiscarded
-        plan = replace(self._request.plan, reuse_images=True, found_data=self._facts.located.found_data)
-        self._facts = self._resources.enter_context(open_system(replace(self._request, plan=plan)))
-        services = {service.name: service for service in list_services(self._request, self._facts)}
+        plan = replace(self.request.plan, reuse_images=True, found_data=self._facts.located.found_data)
+        self._facts = self._resources.enter_context(open_system(replace(self.request, plan=plan)))
+        services = {service.name: service for service in list_services(self.request, self._facts)}
         if missing := sorted(self.services.keys() - services.keys()):
             raise SetupError(f"the fresh copy has no {missing[0]}", way_out="run it again")
         self.services = services
+
+
+def decide_when_healthy(service: Service) -> Decision:
+    """Return a service's decision. Raise SplitbrainError if it is unhealthy, which other runs of a named target accept."""
+    system = service.decide().system
+    if system is not None and system.wrong and (problem := await_health(service)):
+        raise SetupError(f"{service.name} is unhealthy: {problem}", UNTOUCHED, "repair it, or test it as it is with --nemesis default")
+    return service.decide()
 
 
 def await_health(service: Service) -> str:

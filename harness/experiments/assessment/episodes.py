@@ -1,0 +1,87 @@
+"""Decides which services get the default episodes after the rows, and plays them. They have their own time, which they share."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Sequence
+
+from splitbrain.harness.core import defaults
+from splitbrain.harness.core.failures import find_failure
+from splitbrain.harness.core.followers import is_built_in
+from splitbrain.harness.core.util import clock
+from splitbrain.harness.experiments.assessment.logbook import Logbook
+from splitbrain.harness.experiments.assessment.parts import NOT_REACHED
+from splitbrain.harness.experiments.assessment.player import Attempt, Player
+from splitbrain.harness.experiments.assessment.services import Service
+from splitbrain.harness.experiments.assessment.wishes import wants_episodes
+from splitbrain.harness.run.planning.setup import set_up
+from splitbrain.harness.run.preparation.request import Request
+from splitbrain.harness.store.assessed_rows import AssessedRow
+from splitbrain.harness.store.assessment import EPISODES, Part
+
+MIN_EPISODES_S = 20
+SAYS = "the default episodes"
+WAY_OUT = "--nemesis default plays them"
+ONLY_THE_PRODUCT = f"on a single server they would test only the product, and not your project; {WAY_OUT}"
+FOUND_ALREADY = f"they would only find again what was found; {WAY_OUT}"
+NO_TIME = f"those of the other services left no time for them; {WAY_OUT}"
+
+
+def play_episodes(request: Request, services: Sequence[Service], player: Player, logbook: Logbook) -> None:
+    """Play the episodes of each service for which they are due. On a cache, they would only find its losses again."""
+    if not wants_episodes(request) or logbook.failed_run is not None:
+        return
+    due = []
+    for service in services:
+        if service.cache:
+            continue
+        if _would_test_only_product(request, service, logbook.list_judged_parts()):
+            logbook.update(Part(service.name, EPISODES, SAYS, not_played=ONLY_THE_PRODUCT))
+        else:
+            due.append(service.name)
+    left_s = defaults.ROUND_LIMIT
+    for index, name in enumerate(due):
+        share_s = math.floor(left_s / (len(due) - index))
+        if would_be_found_again(logbook.list_judged_parts()):
+            logbook.update(Part(name, EPISODES, SAYS, not_played=FOUND_ALREADY))
+        elif share_s < MIN_EPISODES_S:
+            logbook.update(Part(name, EPISODES, SAYS, not_played=NO_TIME))
+        else:
+            left_s -= _play_share(name, share_s, player, logbook)
+
+
+def would_be_found_again(rows: Iterable[AssessedRow]) -> bool:
+    """Return whether a row has a finding that the episodes could run into. An accepted one counts, but the loss of a cache does not."""
+    for row in rows:
+        failure = find_failure(row.failure)
+        # Such a row changes the deployment: its containers, which of them run, or their addresses. The episodes never do.
+        if failure is not None and failure.spoils_copy:
+            continue
+        if any(not finding.is_cache_loss for finding in row.findings):
+            return True
+    return False
+
+
+def _would_test_only_product(request: Request, service: Service, rows: Sequence[AssessedRow]) -> bool:
+    """Return whether this is a lone server of a built-in system, whose rows have tested its settings."""
+    if not set(request.plan.nemesis).isdisjoint(defaults.NEMESIS_NAMES):  # the user has asked for them by name
+        return False
+    if not any(row.service == service.name for row in rows):  # the gate has withheld all rows, so nothing else tests it
+        return False
+    setup = set_up(service.decide().make_plan())
+    layout = setup.describe_layout()
+    return layout.data_nodes == 1 and not layout.has_front and is_built_in(setup.target)
+
+
+def _play_share(name: str, share_s: int, player: Player, logbook: Logbook) -> float:
+    """Play one service's episodes. Return the seconds that they took, without the start of a fresh copy."""
+    part = Part(name, EPISODES, SAYS, not_played=NOT_REACHED, is_missing=True)
+    logbook.update(part)
+    player.prepare(name)
+    logbook.say(f"{name} now gets combined faults for at most {share_s} s; --nemesis assess omits them")
+    attempt, began = Attempt.begin(part, logbook.warned), clock.monotonic()
+    try:
+        player.play_episodes(attempt, float(share_s), logbook.quiet)
+    finally:
+        logbook.enter(attempt)
+    return clock.monotonic() - began

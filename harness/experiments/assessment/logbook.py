@@ -1,0 +1,107 @@
+"""Keeps the record of an assessment in progress, and the results of its parts. Only the command's own process has one.
+
+Every row is recorded as missing until it has a verdict, so an assessment that ends early, for whatever reason, cannot be valid.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from splitbrain.harness.check.assessment import judge_assessment
+from splitbrain.harness.clusters.admission import print_notices
+from splitbrain.harness.core.masking import mask
+from splitbrain.harness.experiments.assessment.parts import NOT_REACHED
+from splitbrain.harness.experiments.assessment.player import Attempt, Unfit
+from splitbrain.harness.experiments.single_run import CRASH_FILE, RunEnd
+from splitbrain.harness.report.assessment.rows import format_progress, get_assessed
+from splitbrain.harness.store.assessed_rows import AssessedRow
+from splitbrain.harness.store.assessment import AssessmentRecord, Part, write_assessment
+from splitbrain.harness.store.files import replace_file
+from splitbrain.harness.store.results import Results
+from splitbrain.harness.store.runs import report_write_errors
+
+STOPPED_ON_ANOMALY = "--stop-on-anomaly ended the run"
+
+
+class Logbook:
+    """What is known so far.
+
+    results     by the folder of their part
+    failed_run  the last run that ended without a verdict
+    warned      the warnings that some run has printed
+    """
+
+    def __init__(self, folder: Path, record: AssessmentRecord, quiet: bool, stops_on_anomaly: bool) -> None:
+        self.folder, self.record, self.quiet, self._stops_on_anomaly = folder, record, quiet, stops_on_anomaly
+        self.results: dict[str, Results] = {}
+        self.failed_run: RunEnd | None = None
+        self.warned: set[str] = set()
+
+    def list_waiting(self) -> list[Part]:
+        """Return the parts that have yet to be played, or to be finished."""
+        return [part for part in self.record.parts if part.not_played == NOT_REACHED]
+
+    def update(self, part: Part) -> None:
+        """Store the present state of a part. It keeps its place in the table, whenever it is played."""
+        names = [(each.service, each.failure) for each in self.record.parts]
+        if (part.service, part.failure) in names:
+            self.record.parts[names.index((part.service, part.failure))] = part
+        else:
+            self.record.parts.append(part)
+        self.store()
+
+    def enter(self, attempt: Attempt) -> None:
+        """Record what an attempt has come to, even if it did not end."""
+        part = attempt.part
+        self.warned.update(attempt.warnings)
+        if attempt.results is not None:
+            self.results[part.folder] = attempt.results
+        self.update(part)
+        if attempt.failed_run is None:
+            return
+        self.failed_run = attempt.failed_run
+        has_ever_run = any(each.service == part.service and each.folder in self.results for each in self.record.parts)
+        if not has_ever_run:  # the cause is hardly this failure, so it would only be repeated
+            self.give_up(part.not_played, part.service)
+
+    def conclude_row(self, part: Part) -> None:
+        """Print a row that has been entered, and give up the others if the user wants no more after it."""
+        results = judge_assessment(self.folder, self.record, self.results)
+        for line in format_progress(results, part).splitlines():
+            self.say(line)
+        if self._stops_on_anomaly and results.valid is False:
+            self.give_up(STOPPED_ON_ANOMALY)
+
+    def give_up(self, reason: str, service: str = "") -> None:
+        """Record why the remaining rows, of one service or of all, are not played."""
+        for part in self.list_waiting():
+            if service in ("", part.service):
+                part.not_played = reason
+
+    def note_fresh_start(self, unfit: Unfit) -> None:
+        """Say why a copy is replaced. The verdict repeats it, unless that is routine."""
+        if unfit.is_routine:
+            return
+        note = f"a fresh start, because {unfit.why}"
+        self.say(f"note: {note}")
+        self.record.notes.append(note)
+
+    def note_bug(self, summary: str, traceback: str) -> str:
+        """Store the traceback of an internal error. Return the reason for the rows that it has cost."""
+        replace_file(self.folder / CRASH_FILE, mask(traceback))
+        return mask(f"Splitbrain itself failed: {summary}; please report {CRASH_FILE}")
+
+    def list_judged_parts(self) -> list[AssessedRow]:
+        """Return the rows so far, and the runs of episodes."""
+        results = judge_assessment(self.folder, self.record, self.results)
+        return [*results.assessment, *get_assessed(results).episodes]
+
+    def store(self) -> None:
+        """Write the record. Raise SetupError if that fails."""
+        with report_write_errors(self.folder.parent, "the assessment has ended"):
+            write_assessment(self.folder, self.record)
+
+    def say(self, line: str) -> None:
+        """Print a line of progress."""
+        if not self.quiet:
+            print_notices([line])
