@@ -16,6 +16,7 @@ from splitbrain.harness.check.explanations.circumstances import annotate_causes
 from splitbrain.harness.check.explanations.copies import add_copy_facts
 from splitbrain.harness.check.explanations.failed_writes import annotate_failed_writes
 from splitbrain.harness.check.explanations.overlap_note import note_missing_overlap
+from splitbrain.harness.check.explanations.row_anomalies import explain_row_anomalies
 from splitbrain.harness.check.explanations.run_facts import ERROR_FILE, add_run_facts
 from splitbrain.harness.check.explanations.run_failures import discard_if_tracer_lost, mark_cut_short, note_failures
 from splitbrain.harness.check.explanations.statements import annotate_statements
@@ -299,6 +300,8 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
         explain_application(case.history, context.events, results)
     with _note_if_fails("the search for a fix", results.incomplete):
         results.fixes = select_fixes(case, results)
+    with _note_if_fails("the summary of the anomalies", results.incomplete):
+        explain_row_anomalies(results)
     if results.valid is False:
         with _note_if_fails("the comparison with known findings", results.incomplete):  # it drops one that contradicts the fixes
             results.known = match_known_finding(read_plan(folder / "plan.toml"), results)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 ROW_LOAD = "row"  # the `load_style` of a plan that records all this; the rows of earlier releases have none
+ROW_READS = "row-reads"  # the checker that measures their reads
 READERS_EVENT = "side-readers"  # {"is_promised"}: readers run beside the load, and whether the system promises them current data
 READ_EVENT = "side-read"  # a `SideRead`
 PRIMARIES_REMAIN_EVENT = "primaries-remain"  # {"nodes", "waited_s"}

@@ -165,7 +165,7 @@ PROMISES = (
         "A replica's snapshot contains only the transactions that it has applied.",
         {**IN_MYSQL, **AT_REPLICAS},
     ),
-    Promise(OBJECTS, "linearizable", CONSISTENT_READ_URL, LATEST_ROWS_NOTE, IN_MYSQL),
+    Promise(OBJECTS, "linearizable", CONSISTENT_READ_URL, LATEST_ROWS_NOTE, IN_MYSQL, ends_at_failover=True),
     Promise(
         STALE_READ_SUBJECTS,
         "eventual-consistency",
@@ -173,6 +173,6 @@ PROMISES = (
         "A replica's snapshot contains only the transactions that it has applied.",
         AT_REPLICAS,
     ),
-    Promise(OBJECTS, "linearizable", MARIADB_URL, LATEST_ROWS_NOTE),
+    Promise(OBJECTS, "linearizable", MARIADB_URL, LATEST_ROWS_NOTE, ends_at_failover=True),
 )
 MYSQL_PROMISES = tuple(promise for promise in PROMISES if promise.source.startswith(MYSQL_URL))

@@ -76,5 +76,6 @@ PROMISES = (
         f"{ISOLATION_LEVELS_URL}#XACT-READ-COMMITTED",
         "A single statement on the primary sees all that was committed before it began, and writers of a row wait for each other. "
         "The manual allows a failover to an asynchronous standby to lose commits; a run still reports that as invalid.",
+        ends_at_failover=True,
     ),
 )

@@ -66,6 +66,7 @@ PROMISES = (
         "One server executes one command at a time. The manual does not promise this across a failover, even with WAIT, nor across a "
         "restart without appendfsync always: acknowledged writes may be lost. A run still reports that as invalid, because it shows "
         "what this configuration loses.",
+        ends_at_failover=True,
     ),
 )
 

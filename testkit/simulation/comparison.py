@@ -18,6 +18,7 @@ from testkit.simulation.truth import LostWrite, Period, Truth
 
 ROUNDING_S = 0.011  # results give some times in hundredths of a second
 TENTHS_S = 0.1  # and the beginning and the end of several primaries in tenths
+MILLISECONDS_S = 0.001  # and the age of a stale read in thousandths
 POLL_S = PRIMARIES_EVERY_S + ROUNDING_S  # a run learns of a change of roles only with its next poll
 MIN_OUTAGE_S = MIN_OUTAGE_NS / 1e9  # a run reports no shorter outage
 
@@ -36,13 +37,14 @@ def list_mismatches(run: Run) -> list[str]:
         compare_terms,
         compare_failovers,
         compare_rivals,
+        compare_staleness,
     )
     truth = run.truth
     return [mismatch for compare in comparisons for mismatch in compare(run, truth)]
 
 
 def compare_verdict(run: Run, truth: Truth) -> Iterator[str]:
-    """A run finds a loss or a broken node exactly if there was one, and nothing else. The truth does not cover stale reads."""
+    """A run finds a loss or a broken node exactly if there was one, and nothing else. Stale reads are compared apart."""
     expected = {kind for kind, is_true in (("lost-write", truth.lost), ("not-recovered", truth.stuck)) if is_true}
     if set(run.results.broken) - {"stale-read"} != expected:
         yield f"it is {run.results.label} ({run.results.counts}), with {len(truth.lost)} lost writes and the stuck nodes {truth.stuck}"
@@ -211,6 +213,19 @@ def compare_rivals(run: Run, truth: Truth) -> Iterator[str]:
     for period in overlaps:
         if _get_end(period) - period.from_s > _measure_overlap(reported, period.from_s, _get_end(period)) + POLL_S + TENTHS_S:
             yield f"there were two primaries from {period.from_s:.3f} to {period.to_s:.3f} s, but the run reports {reported}"
+
+
+def compare_staleness(run: Run, truth: Truth) -> Iterator[str]:
+    """A row claims no more staleness than its reads had, and hardly less. The truth also has its final reads."""
+    staleness = run.results.staleness
+    if staleness is None:
+        return
+    stale = [age_s for age_s in truth.read_ages if age_s]
+    if staleness.reads > len(truth.read_ages) or staleness.stale > len(stale):
+        yield f"{staleness.stale} of {staleness.reads} reads are said to be stale, and truly {len(stale)} of {len(truth.read_ages)} were"
+    true_s = max(stale, default=0.0)
+    if not true_s - ROUNDING_S <= staleness.max_s <= true_s + MILLISECONDS_S:
+        yield f"reads are said to be {staleness.max_s} s stale, and truly were {true_s:.3f} s"
 
 
 def _get_end(period: Period) -> float:

@@ -9,6 +9,8 @@ from typing import Any
 import splitbrain as sb
 from splitbrain.harness.core.protocols import shards
 from splitbrain.harness.core.role_poll import note_role_answer
+from splitbrain.harness.core.util import clock
+from splitbrain.harness.core.write_samples import IS_SAMPLING
 from testkit.simulation.replication import Shard
 from testkit.simulation.servers import PAUSED, Server
 from testkit.simulation.stores import FAILOVER_S
@@ -48,12 +50,16 @@ class Client:
         world.write(shard, primary, name, element)
 
     async def elements(self, name: str, ext: Any = None) -> list[Any]:
+        sent = clock.monotonic()
         world, server = await self._send()
         shard = _find_shard_of_key(world, name)
         holder = server if server in shard.servers else world.find_writer(server, shard)
         if holder is None:
             raise sb.Definite("its shard has no primary")
-        return [write.element for write in holder.log if write.key == name]
+        answer = [write for write in holder.log if write.key == name]
+        if IS_SAMPLING not in (self._access.session or ()):
+            world.note_read(sent, name, answer)
+        return [write.element for write in answer]
 
     async def _send(self) -> tuple[World, Server]:
         """Wait until the server gets to the request."""

@@ -41,6 +41,8 @@ class Truth(msgspec.Struct):
     claims     the parts of those in which it would have said so
     absences   when a node did not answer
     stuck      the nodes that will never serve again
+    read_ages  for each answered read but the samples: how long before it the oldest write that it missed was acknowledged, or 0.
+               Lost writes do not count
     """
 
     acknowledged: int = 0
@@ -50,6 +52,7 @@ class Truth(msgspec.Struct):
     claims: list[Period] = []
     absences: list[Period] = []
     stuck: list[str] = []
+    read_ages: list[float] = []
 
 
 def update_periods(periods: list[Period], current: set[tuple[int, str]], now_s: float) -> None:

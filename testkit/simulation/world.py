@@ -39,6 +39,7 @@ class World:
     def begin_run(self) -> None:
         """Forget the earlier runs' truth, and count its times from now on."""
         self._origin, self._truth, self._writes = self.conditions.now, Truth(), list[Write]()
+        self._reads: list[tuple[float, str, list[Write]]] = []  # when each was sent, its key, and its answer
         self._observe()
 
     def tell_truth(self) -> Truth:
@@ -47,7 +48,11 @@ class World:
         self._truth.acknowledged = len(self._writes)
         self._truth.lost = [self._describe_loss(write) for write in self._writes if write not in kept]
         self._truth.stuck = [server.name for server in self.servers.values() if server.is_stuck]
+        self._truth.read_ages = [self._measure_age(sent, key, kept.difference(answer)) for sent, key, answer in self._reads]
         return self._truth
+
+    def _measure_age(self, sent: float, key: str, missed: Iterable[Write]) -> float:
+        return max([0.0, *(sent - write.at for write in missed if write.key == key)])
 
     def _describe_loss(self, write: Write) -> LostWrite:
         faults = sorted(map(int, write.lost_to))
@@ -79,6 +84,10 @@ class World:
     def write(self, shard: Shard, primary: Server, key: str, element: Any) -> None:
         """Store a write, which is acknowledged at the same moment."""
         self._writes.append(shard.write(primary, key, element))
+
+    def note_read(self, sent: float, key: str, answer: list[Write]) -> None:
+        """Take note of a read that is answered now."""
+        self._reads.append((sent, key, answer))
 
     def inject(self, fault: str, effect: Effect) -> None:
         """Put a fault into effect."""

@@ -1,14 +1,30 @@
 """What a row says about two primaries, stale reads and differing replicas is true, and fails it only where it should."""
 
+import asyncio
+import itertools
+import json
+from random import Random
+
 import pytest
+from msgspec.structs import replace
 
 import splitbrain as sb
+from splitbrain.harness.check.explanations.row_anomalies import DEPOSED_READS, LAGGING_READS, NEVER_DEMOTED
+from splitbrain.harness.core.row_events import READ_EVENT
+from splitbrain.harness.run.load import observers
 from splitbrain.harness.run.recovery.row_end import STEP_DOWN_S
+from splitbrain.harness.store.events import read_events
 from testkit.simulation import replication
+from testkit.simulation.comparison import compare_rivals, compare_staleness, list_mismatches
+from testkit.simulation.random_runs import draw_store
 from testkit.simulation.running import assess
-from testkit.simulation.stores import Store
+from testkit.simulation.stores import COPY_LAG_S, Store
 
 STUBBORN = Store(steps_down=False)  # its isolated primary keeps the role, but can acknowledge nothing
+SPLIT = Store(steps_down=False, waits_for_replicas=False)  # its isolated primary goes on acknowledging writes
+LAGGING = Store(waits_for_replicas=False)
+CURRENT_READS = ("--consistency", "linearizable", "-w", "readers=false")  # as for the built-in databases, whose load does not read
+QUICK_SEEDS, SLOW_SEEDS = (0, 5, 8), range(12, 60)
 
 
 def play_row(folder, store, failure, *words):
@@ -26,6 +42,7 @@ def test_primaries_that_remain_fail_the_row(tmp_path, monkeypatch, shards):
     assert anomaly.witness["nodes"] == sorted(rivals)
     assert anomaly.witness["waited_s"] >= STEP_DOWN_S
     assert "two-primaries" in [finding.type for finding in assessment.rows["primary-isolation"].findings]
+    assert NEVER_DEMOTED in part.results.fixes
     assert "two-primaries" in sb.check(part.folder).results.broken
 
 
@@ -35,3 +52,115 @@ def test_a_primary_that_steps_down_late_is_only_a_figure(tmp_path, monkeypatch):
     (period,) = part.results.several_primaries
     assert period.to_s - period.from_s > STEP_DOWN_S - 5
     assert "two-primaries" not in part.results.counts
+
+
+@pytest.mark.parametrize("seed", [*QUICK_SEEDS, *(pytest.param(seed, marks=pytest.mark.slow) for seed in SLOW_SEEDS)])
+def test_staleness_and_two_primaries_are_true(tmp_path, seed):
+    rng = Random(seed)
+    store = draw_store(rng)
+    failures = ["primary-kill", "primary-isolation", "primary-isolation"]
+    if store.nodes > 1 and store.fails_over:
+        failures.append("primary-freeze")
+    failure = rng.choice(failures)
+    part = assess(tmp_path, store, "--nemesis", f"assess,{failure}", seed=seed).get_part(failure)
+    assert part.results.staleness.reads > 0
+    assert list_mismatches(part) == []
+
+
+@pytest.fixture(scope="module")
+def split(tmp_path_factory):
+    return play_row(tmp_path_factory.mktemp("split"), SPLIT, "primary-isolation")
+
+
+def test_a_split_brain_is_in_the_table_and_in_the_results(split):
+    assessment, part = split
+    (row,) = json.loads((assessment.folder / "results.json").read_text())["assessment"]
+    assert list_mismatches(part) == []
+    assert (row["stale_reads"], row["stale_s"]) == (part.results.staleness.stale, part.results.staleness.max_s)
+    assert f"two primaries for {row['two_primaries_s']:.1f} s, reads {row['stale_s']:.1f} s stale" in assessment.printed
+    assert [finding["type"] for finding in row["findings"]] == ["lost-write"]
+    assert sb.check(part.folder).results.staleness == part.results.staleness
+
+
+def test_lost_writes_are_no_staleness(split):
+    _, part = split
+    (period,) = part.results.several_primaries
+    assert part.results.staleness.max_s == pytest.approx(period.to_s - period.from_s, abs=0.7)
+    assert min(write.acknowledged_s for write in part.truth.lost) < period.from_s - 1, "these would be older"
+
+
+@pytest.mark.parametrize("change", [{"max_s": 9.0}, {"max_s": 1.0}, {"stale": 10**6}, {"reads": 10**6}])
+def test_a_wrong_staleness_is_noticed(split, change):
+    _, part = split
+    results = replace(part.results, staleness=replace(part.results.staleness, **change))
+    assert list(compare_staleness(part._replace(results=results), part.truth))
+
+
+def test_two_primaries_that_go_unreported_are_noticed(split):
+    _, part = split
+    assert list(compare_rivals(part._replace(results=replace(part.results, several_primaries=[])), part.truth))
+
+
+def test_stale_reads_fail_a_row_only_on_demand(tmp_path):
+    assessment, part = play_row(tmp_path, STUBBORN, "primary-isolation")
+    assert (assessment.exit_code, part.results.fixes) == (0, [])
+    assert part.results.staleness.max_s > 3
+    assert sb.check(part.folder, consistency="sequential").results.valid is True
+    assert sb.check(part.folder, consistency="linearizable").results.broken == ["stale-read"]
+
+
+def test_a_broken_promise_has_its_cause_and_can_be_accepted(tmp_path, monkeypatch):
+    monkeypatch.setattr(observers, "promises_current_reads", lambda *_: True)
+    assessment, part = play_row(tmp_path / "first", STUBBORN, "primary-isolation")
+    (finding,) = assessment.rows["primary-isolation"].findings
+    assert (assessment.exit_code, finding.type, part.results.fixes) == (1, "stale-read", [DEPOSED_READS])
+    (tmp_path / "accepted.toml").write_text(f'accept."{finding.name}" = "only a cache"')
+    accepted, _ = play_row(tmp_path / "second", STUBBORN, "primary-isolation", "--accept", str(tmp_path / "accepted.toml"))
+    assert accepted.exit_code == 0
+
+
+def test_a_lagging_replica_breaks_the_model_that_the_user_gives(tmp_path):
+    assessment, part = play_row(tmp_path, LAGGING, "replica-restart", *CURRENT_READS)
+    assert (assessment.exit_code, part.results.broken, part.results.fixes) == (1, ["stale-read"], [LAGGING_READS])
+    assert part.results.staleness.max_s == pytest.approx(COPY_LAG_S, abs=0.1)
+
+
+def test_the_reads_of_the_load_are_measured_too(tmp_path):
+    _, part = play_row(tmp_path, STUBBORN, "primary-isolation", "--consistency", "linearizable")
+    assert not list_side_reads(part.folder)
+    assert part.results.broken == ["stale-read"]
+    assert part.results.staleness.max_s > 3
+    assert list(compare_staleness(part, part.truth)) == []
+
+
+def list_side_reads(folder):
+    return [event for event in read_events(folder / "events.jsonl") if event["event"] == READ_EVENT]
+
+
+class OrderedTimer(asyncio.TimerHandle):
+    """Timers of one moment fire in the order of their creation. Otherwise any further timer would shuffle the clients."""
+
+    numbers = itertools.count()
+
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.number = next(self.numbers)
+
+    def __lt__(self, other):
+        return (self.when(), self.number) < (other.when(), other.number)
+
+
+def test_the_reads_change_no_other_figure(tmp_path, monkeypatch):
+    monkeypatch.setattr(asyncio.events, "TimerHandle", OrderedTimer)
+    _, with_reads = play_row(tmp_path / "with", LAGGING, "primary-isolation")
+    monkeypatch.setattr(observers, "needs_side_readers", lambda *_: False)
+    _, without = play_row(tmp_path / "without", LAGGING, "primary-isolation")
+    assert with_reads.truth.lost and with_reads.truth.outages
+    assert (with_reads.results.staleness.reads > 0, without.results.staleness) == (True, None)
+    assert with_reads.results.availability == without.results.availability
+
+
+def test_the_stored_reads_grow_only_with_the_writes(split):
+    _, part = split
+    stored = sum(len(read.get("gained", ())) + len(read.get("dropped", ())) for read in list_side_reads(part.folder))
+    assert 0 < stored <= 2 * SPLIT.nodes * part.truth.acknowledged

@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.harness.core.failures import FAILURES
 from testkit.simulation.comparison import ROUNDING_S, list_mismatches
-from testkit.simulation.running import assess
+from testkit.simulation.running import RATE, assess
 from testkit.simulation.stores import START_S, STUCK_LINE, Store
 
 ROWS = [failure.name for failure in FAILURES]
@@ -38,7 +38,8 @@ def assessed(tmp_path_factory):
 
     @cache
     def assess_once(store):
-        return assess(tmp_path_factory.mktemp("assessment"), store, "--nemesis", NEMESES.get(store, "assess"))
+        rate = ("--rate", str(RATE * store.shards))  # the precision of a shard's downtime depends on its share
+        return assess(tmp_path_factory.mktemp("assessment"), store, "--nemesis", NEMESES.get(store, "assess"), *rate)
 
     return assess_once
 

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.row_events import ROW_LOAD
+from splitbrain.harness.core.row_events import ROW_LOAD, ROW_READS
 from splitbrain.harness.store.plan import Plan
+
+SET_WORKLOADS = ("set", "write-once")
 
 
 def list_row_checkers(plan: Plan, consistency: str) -> list[CheckerSpec]:
-    """Return them; none for another run, or for a row that an earlier release stored."""
+    """Return them; none for another run, or for a row that an earlier release stored. `consistency` overrides the plan's."""
     if plan.load_style != ROW_LOAD:
         return []
-    return [CheckerSpec("two-primaries")]
+    specs = [CheckerSpec("two-primaries")]
+    if plan.workload in SET_WORKLOADS:
+        specs.append(CheckerSpec(ROW_READS, {"demanded": consistency or plan.consistency}))
+    return specs

@@ -124,7 +124,9 @@ def _list_stale_reads(case: Case, results: Results) -> list[Op]:
     for anomaly in results.anomalies:
         if anomaly.allowed or anomaly.type not in results.broken or anomaly.all_down:
             continue
-        if "stale-read" in (anomaly.type, anomaly.kind) or anomaly.type == "too-stale":
+        if anomaly.witness.get("is_beside"):  # a read beside a row's load is not in the history
+            reads.append(Op(-1, round(anomaly.witness["began_s"] * 1e9), 0, OK, "read", None, None, anomaly.witness["node"]))
+        elif "stale-read" in (anomaly.type, anomaly.kind) or anomaly.type == "too-stale":
             # An earlier read of the witness only shows that the newer value existed.
             reads += [ops[index] for index in sorted(anomaly.ops) if (ops[index].type, ops[index].f) == (OK, "read")][-1:]
     return reads

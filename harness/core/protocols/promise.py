@@ -25,6 +25,7 @@ class Promise(NamedTuple):
 
     `overwrites` is for list-append: True if clients append by reading a list and writing it back, and these options allow lost updates.
     `loses_writes` is True if a waived row's options give up durability, which affects every workload, unless nothing disturbed the run.
+    `ends_at_failover` is True if a primary that has been replaced may answer with old data. An assessment then only measures such reads.
     """
 
     of: str | tuple[str, ...]
@@ -35,6 +36,7 @@ class Promise(NamedTuple):
     waived: bool = False
     overwrites: bool = False
     loses_writes: bool = False
+    ends_at_failover: bool = False
 
     @property
     def subjects(self) -> tuple[str, ...]:

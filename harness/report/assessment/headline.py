@@ -24,6 +24,7 @@ HARMS = {
     "duplicate-element": "stores writes twice",
     "stale-read": "returns stale data",
     "G1a": "shows writes that it then rolls back",
+    "two-primaries": "keeps two primaries",
     "replicas-differ": "has replicas that differ",
     "latency-too-high": "is too slow",
     **dict.fromkeys(OUTAGE_TYPES, "is down for too long"),

@@ -47,6 +47,7 @@ class Clients:
         self.serving = list(workload.context.nodes)
         self.routes = routes or ClientRoutes(loaded, self.serving)
         self.workers = [self._make_worker(thread) for thread in range(workload.context.concurrency)]
+        self._readers: list[ClientWorker] = []
         self.leader_routes = LeaderRoutes(loaded.target, workload, self.routes, self.workers, events)
 
     def _make_worker(self, thread: int) -> ClientWorker:
@@ -72,6 +73,12 @@ class Clients:
         await self._plane.start_relay()
         self._is_relayed = True
 
+    def add_readers(self) -> list[ClientWorker]:
+        """Return a new worker for each node that gets load. They connect as the load's own do, and pause with them."""
+        first_threads = {self.routes.choose_node(thread): thread for thread in reversed(range(len(self.serving)))}
+        self._readers = [self._make_worker(thread) for thread in sorted(first_threads.values())]
+        return self._readers
+
     def make_sampling_workers(self, workload: Workload | None = None) -> list[ClientWorker]:
         """Return a new worker for each serving node, whose requests are not recorded and go around the relay."""
 
@@ -85,7 +92,7 @@ class Clients:
     def retry_soon(self) -> Iterator[None]:
         """Let failing clients retry soon during the block, so that the end of an outage is seen promptly."""
         self._events.emit("backoff", {"max_s": LOAD_BACK_OFF_MAX_S})
-        for worker in self.workers:
+        for worker in (*self.workers, *self._readers):
             worker.max_backoff_s = LOAD_BACK_OFF_MAX_S
         yield
         for worker in self.workers:  # the few retries of the final reads must cover a longer time
@@ -98,7 +105,7 @@ class Clients:
         self._is_paused = is_paused
         if is_paused:
             self.was_paused = True
-            for worker in self.workers:
+            for worker in (*self.workers, *self._readers):
                 worker.reconnect()
 
     def retire(self) -> None:

@@ -10,11 +10,13 @@ from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.run.clients.client_restarts import ClientRestarts
 from splitbrain.harness.run.clients.impatient_clients import ImpatientClients
+from splitbrain.harness.run.clients.side_readers import SideReaders
 from splitbrain.harness.run.clients.write_sampler import can_sample
 from splitbrain.harness.run.load.assembly import LoadInputs, LoadParts
 from splitbrain.harness.run.load.episodes import Episodes
 from splitbrain.harness.run.load.facts import FactWatchers, Watcher
 from splitbrain.harness.run.load.faults import Faults, ScheduleRecord
+from splitbrain.harness.run.planning.row_reads import needs_side_readers, promises_current_reads
 from splitbrain.harness.run.watchers.active_faults import ActiveFault
 from splitbrain.harness.run.watchers.overload_watcher import watch_overload
 from splitbrain.harness.run.watchers.stalls import watch_stalls
@@ -34,7 +36,17 @@ class Observers:
         # More requests would disturb the messages or system calls that the run counts.
         is_counted = inputs.running.target.network is not None or bool(faults.driver.recorded_calls)
         self._is_sampling = self._can_sample and parts.system.may_probe and not is_counted
+        self._side_readers = self._make_side_readers() if parts.system.may_probe and not is_counted else None
         self._tasks: list[asyncio.Task[None]] = []
+
+    def _make_side_readers(self) -> SideReaders | None:
+        setup = self._inputs.setup
+        if setup.application is not None:  # a read may fill its cache, and so hide a loss
+            return None
+        if not needs_side_readers(setup.plan, setup.target, self._inputs.workload):
+            return None
+        is_promised = promises_current_reads(setup.plan, setup.target, setup.describe_layout().data_nodes)
+        return SideReaders(self._parts.clients.add_readers(), self._inputs.events, setup.plan.op_timeout, is_promised)
 
     def observe(self, op: Op) -> None:
         """Pass a recorded op on."""
@@ -53,6 +65,8 @@ class Observers:
         parts.final.observe(op)
         if self._is_sampling:
             parts.sampler.pool.observe(op)
+        if self._side_readers is not None:
+            self._side_readers.observe(op)
         parts.system.progress.observe(op)
         parts.system.health.observe(op)
         self._episodes.observe(op)
@@ -111,7 +125,15 @@ class Observers:
         if plan.compose_files:
             watchers.append(partial(watch_overload, inputs.events))
         watchers.append(partial(faults.find_backends, plan.healthy / 2))
-        return watchers + self._list_load_guards()
+        return watchers + self._list_reading_watchers() + self._list_load_guards()
+
+    def _list_reading_watchers(self) -> list[Watcher]:
+        """Return the side readers' watchers. In a split they use both primaries, as the load's clients do."""
+        readers, parts = self._side_readers, self._parts
+        if readers is None:
+            return []
+        restarts = ClientRestarts(readers.workers, parts.clients.serving, parts.system.primaries.claims.is_deposed)
+        return [partial(watch, lambda: parts.phases.is_loading) for watch in (readers.watch, restarts.watch)]
 
     def _list_load_guards(self) -> list[Watcher]:
         """Return the watchers that end a load which must not go on, or need not."""

@@ -43,6 +43,7 @@ from splitbrain.harness.run.planning.default_load import (
     settle_load_style,
 )
 from splitbrain.harness.run.planning.operator_faults import find_reservations, list_hooks, restrict_mechanisms
+from splitbrain.harness.run.planning.row_reads import imply_row_options
 from splitbrain.harness.run.planning.steps import read_steps
 from splitbrain.harness.run.planning.tracing import explain_default_without_places, explain_untraced
 from splitbrain.harness.run.watchers.snapshot_watcher import check_snapshot_condition, transfers_snapshots
@@ -250,7 +251,7 @@ def set_up(plan: Plan, sweep: SweepSettings | None = None) -> Setup:
     if plan.consistency in ("", workload.model):  # the checkers of weaker models may not take the operations that these options add
         plan = replace(plan, workload_options={**choose_default_options(plan, target, workload, sweep), **plan.workload_options})
     plan, sql_options = _draw_sql(settle_load_style(plan), target)
-    implied_options = {**sql_options, **imply_set_options(plan, sweep is not None)}
+    implied_options = {**sql_options, **imply_set_options(plan, sweep is not None), **imply_row_options(plan, target)}
     options = read_options(workload.options, {**implied_options, **plan.workload_options}, f"workload {workload.name}")
     target.planned_load = PlannedLoad(workload.name, options, workload.list_planned_keys(options))
     check_fit(target, workload, options)

@@ -167,7 +167,7 @@ def test_each_row_has_one_fault_and_a_load_that_counts_losses(project):
     *rows, episodes = project.setups
     faults = [[line.fault for line in setup.schedule(NODES, services={"web": True}).lines] for setup in rows]
     assert faults == [["stop"], ["stop"], ["kill"], ["partition"], ["pause"], ["power"]]
-    assert {(setup.plan.workload, setup.plan.load_style) for setup in rows} == {("set", "")}
+    assert {(setup.plan.workload, setup.plan.load_style) for setup in rows} == {("set", "row")}
     assert (episodes.plan.workload, episodes.plan.load_style) == ("register", "extended")
     assert 0 < episodes.plan.round_limit < 300
 

@@ -1,0 +1,75 @@
+"""Adds to a row's results how stale its reads were, and what to do about an anomaly for which no setting is known to be the cause."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from math import inf
+
+import msgspec
+
+from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES
+from splitbrain.harness.core.fixes import Change, Fix
+from splitbrain.harness.core.row_events import ROW_READS
+from splitbrain.harness.core.verdict import Staleness
+from splitbrain.harness.store.results import Results
+
+CATCH_UP_S = 1.0  # a deposed primary that has stepped down still needs a moment to fetch its successor's data
+REJOIN, STALE_READ = "rejoin", "stale-read"  # the mechanisms of these fixes
+NEVER_DEMOTED = Fix(
+    "nothing demotes a former primary that returns, so clients that still reach it may read old data or lose writes",
+    "Let the failover manager reach it under its present address and demote it, or keep it stopped until it is rebuilt",
+    REJOIN,
+    change=Change(obstacle="it depends on the failover manager"),
+)
+STUCK_REPLICA = Fix(
+    "a replica does not get all of its primary's data after the failure, so a failover to it would lose writes",
+    "Find in its log why it stopped following, and rebuild it from the primary",
+    REJOIN,
+    change=Change(obstacle="it discards the replica's data"),
+)
+DEPOSED_READS = Fix(
+    "a primary that has been replaced goes on answering reads, without the writes of its successor",
+    "Let clients drop their connections at a failover, which shortens that time; only a read that a majority confirms is always current",
+    STALE_READ,
+    client=True,
+)
+LAGGING_READS = Fix(
+    "a server answers reads before it has all acknowledged writes",
+    "Read from the primary, or in a mode that waits for the server to catch up",
+    STALE_READ,
+    client=True,
+)
+
+
+def explain_row_anomalies(results: Results) -> None:
+    """Fill `staleness` and extend `fixes`, if the run is a row of an assessment. The fixes of known settings must have been selected."""
+    if ROW_READS not in results.checkers:
+        return
+    if facts := results.checkers[ROW_READS].get("facts"):
+        results.staleness = msgspec.convert(facts, Staleness)
+    results.fixes += [*_list_rejoin_fixes(results), *_list_read_fixes(results)]
+
+
+def _list_rejoin_fixes(results: Results) -> Iterator[Fix]:
+    has_repair = any(fix.mechanism not in LOSS_RULES and fix.mechanism not in READ_RULES for fix in results.fixes)
+    if has_repair:  # the node has told why it did not rejoin
+        return
+    if "two-primaries" in results.broken:
+        yield NEVER_DEMOTED
+    if "replicas-differ" in results.broken:
+        yield STUCK_REPLICA
+
+
+def _list_read_fixes(results: Results) -> Iterator[Fix]:
+    """Explain the stalest read beside the load, if that broke a promise."""
+    if any(fix.mechanism in READ_RULES for fix in results.fixes):
+        return
+    for anomaly in results.anomalies:
+        if anomaly.witness.get("is_beside"):
+            yield DEPOSED_READS if _is_read_of_split(results, anomaly.witness["node"], anomaly.witness["began_s"]) else LAGGING_READS
+
+
+def _is_read_of_split(results: Results, node: str, began_s: float) -> bool:
+    """Return whether a read began while there were two primaries, and its client belongs to one of them."""
+    periods = [period for period in results.several_primaries if node in period.nodes]
+    return any(period.from_s <= began_s <= (inf if period.to_s is None else period.to_s + CATCH_UP_S) for period in periods)
