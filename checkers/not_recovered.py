@@ -8,7 +8,7 @@ reports the same anomaly for an operation that never succeeds again although the
 The verdict is `unknown` if the final heal did not complete or left faults behind, because a node that is still affected by a fault, or that
 could not be killed or started, need not serve. So is that of a run by URL, which sees only its own connections and can start nothing;
 there, a server that the user's failover command has replaced (the event `retired`) need not come back. It is also unknown if the
-machine was overloaded for much of the wait, unless the node was stuck at an error: that is not slowness.
+machine was overloaded for much of the wait, unless the node was stuck at an error or an old address: that is not slowness.
 """
 
 from __future__ import annotations
@@ -59,11 +59,11 @@ class NotRecovered:
         if anomalies and any(event.get("event") == "cluster" and event.get("cluster") == URL_CLUSTER for event in context.events):
             headline = f"{', '.join(down_nodes)} did not serve at the end, and a run by URL cannot tell why"
             return Verdict.unknown("recovery-undecided", headline, anomalies[0].witness["says"])
-        is_any_stuck = any("line" in anomaly.witness for anomaly in anomalies)
+        waits = [event for event in context.events if event.get("event") == "not-recovered"]
+        is_any_stuck = any("line" in anomaly.witness for anomaly in anomalies) or any(wait.get("stuck") for wait in waits)
         if anomalies and not is_any_stuck and _was_machine_overloaded(context):
             headline = f"{', '.join(down_nodes)} did not recover in time, but the machine was overloaded"
             return Verdict.unknown("recovery-undecided", headline, anomalies[0].witness["says"], OVERLOAD_HINT)
-        waits = [event for event in context.events if event.get("event") == "not-recovered"]
         if anomalies and all("doubt" in wait for wait in waits):
             headline = f"requests to {', '.join(down_nodes)} still failed at the end, but {waits[0]['doubt']}"
             return Verdict.unknown("recovery-undecided", headline, waits[0]["says"], waits[0]["hint"])

@@ -32,6 +32,7 @@ from splitbrain.harness.check.jobs.case import STATS, Case, CheckRequest, is_bui
 from splitbrain.harness.check.jobs.first_check import check_soonest
 from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.check.losses.accepted_loss import accept_losses
+from splitbrain.harness.check.remedies.addresses import select_address_fixes
 from splitbrain.harness.check.safeguards.assumptions import annotate_assumptions, describe_guess
 from splitbrain.harness.check.safeguards.both_orders import confirm_by_times, sort_case
 from splitbrain.harness.check.safeguards.dead_answers import check_dead_answers
@@ -300,6 +301,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
         explain_application(case.history, context.events, results)
     with _note_if_fails("the search for a fix", results.incomplete):
         results.fixes = select_fixes(case, results)
+        results.fixes += select_address_fixes(context.events, results.broken, has_other_fix=bool(results.fixes))
     with _note_if_fails("the summary of the anomalies", results.incomplete):
         explain_row_anomalies(results)
     if results.valid is False:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from splitbrain.harness.core.addressing import Addressing
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.node_roles import Topology
 
@@ -23,6 +24,7 @@ class Admission(msgspec.Struct, frozen=True):
     roles               those that the survey has found for the data nodes
     without_data        the containers that `topology` counts as data nodes, although the survey has found that they store nothing
     controller          the container of `Survey.controller`
+    addressing          whether the primary of a copy can get another address
     untraced            how a start under the tracer has failed, so that this run does without it
     """
 
@@ -38,4 +40,5 @@ class Admission(msgspec.Struct, frozen=True):
     roles: tuple[str, ...] = ()
     without_data: tuple[str, ...] = ()
     controller: str = ""
+    addressing: Addressing = Addressing()
     untraced: str = ""

@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.copies import Copy, CopySource
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.store.logs import SERVICE_LOG
+from testkit.simulation.addresses import SimulatedMover, get_address
 from testkit.simulation.faults import SimulatedFaults
 from testkit.simulation.servers import DOWN, Server
 from testkit.simulation.stores import STUCK_LINE, Store
@@ -53,7 +54,8 @@ class Project:
     def _inspect(self, server: Server) -> Container:
         command = (CONTROLLER_PROGRAM if server is self._world.controller else PROGRAM,)
         process = ("sh", "start.sh") if server.is_stuck else command
-        return Container(name=f"{PROJECT}_{server.service}_1", service=server.service, command=command, processes=(process,))
+        name, networks = f"{PROJECT}_{server.service}_1", {"default": get_address(server.name, server.moves)}
+        return Container(name=name, service=server.service, command=command, processes=(process,), networks=networks)
 
 
 class Copies:
@@ -86,6 +88,7 @@ class SimulatedCluster(ClusterDefaults):
         self.world = load_world(self._file)
         self.world.begin_run()
         self.plane = SimulatedFaults(self.world)
+        self.mover = SimulatedMover(self.world)
         project = Project(self.world)
         self.nodes, self.apart = assign_instances(spec.target, project.nodes, project.seen)
         self._tasks: list[asyncio.Task[None]] = []

@@ -33,6 +33,8 @@ class Server:
     term       the latest election that it knows of
     log_term   that of the primary from which it has its log
     serves_at  when its start ends; None while it is down, or cannot start
+    moves      how often it has got a new address
+    is_lost    the others do not know its address
     heard_at   when it last heard from a primary
     alone_s    as a primary: for how long it has run without a majority
     outdated_s as a primary: for how long it has been in touch with a server that knows a later term
@@ -47,6 +49,8 @@ class Server:
     leads: bool = False
     serves_at: float | None = 0.0
     is_stuck: bool = False
+    moves: int = 0
+    is_lost: bool = False
     heard_at: float = 0.0
     alone_s: float = 0.0
     outdated_s: float = 0.0
@@ -84,5 +88,7 @@ class Conditions:
 
     def can_talk(self, one: Server, other: Server) -> bool:
         """Return whether both are awake, and messages pass in both directions."""
+        if one is not other and (one.is_lost or other.is_lost):
+            return False
         is_cut = self.has(CUT, (one.name, other.name)) or self.has(CUT, (other.name, one.name))
         return self.is_awake(one) and self.is_awake(other) and not is_cut

@@ -27,6 +27,7 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     steps_down     a primary gives up when it has lacked a majority for a while; a frozen one does not notice that time passes
     fences         a server refuses the writes of a deposed primary
     keeps_primary  a controller that has restarted leaves the primary alone; otherwise it appoints another at once
+    follows_names  the others find a server at a new address; otherwise they go on calling the old one
     rejoins        a follower serves again after a restart; otherwise it only repeats STUCK_LINE
 
     names_shards   its target tells the run which nodes form a shard
@@ -45,6 +46,7 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     steps_down: bool = True
     fences: bool = True
     keeps_primary: bool = True
+    follows_names: bool = True
     rejoins: bool = True
 
     names_shards: bool = True

@@ -56,6 +56,8 @@ class Client:
         holder = server if server in shard.servers else world.find_writer(server, shard)
         if holder is None:
             raise sb.Definite("its shard has no primary")
+        if holder.is_lost:
+            raise sb.Definite("it has no peers")
         answer = [write for write in holder.log if write.key == name]
         if IS_SAMPLING not in (self._access.session or ()):
             world.note_read(sent, name, answer)

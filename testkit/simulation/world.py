@@ -47,7 +47,7 @@ class World:
         kept = {write for server in self.servers.values() if not server.is_stuck for write in server.log}
         self._truth.acknowledged = len(self._writes)
         self._truth.lost = [self._describe_loss(write) for write in self._writes if write not in kept]
-        self._truth.stuck = [server.name for server in self.servers.values() if server.is_stuck]
+        self._truth.stuck = [server.name for server in self.servers.values() if server.is_stuck or server.is_lost]
         self._truth.read_ages = [self._measure_age(sent, key, kept.difference(answer)) for sent, key, answer in self._reads]
         return self._truth
 

@@ -25,6 +25,7 @@ NODES = ["n1", "n2", "n3"]
 # The faults that may be skipped here, each with a word from its reason. All others must be injected if their mechanism works.
 SKIP_REASONS = {
     "dns": "name",
+    "address_change": "copy",
     "upgrade": "no target",
     "membership": "no target",
     "maintenance": "no target",

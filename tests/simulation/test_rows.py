@@ -14,10 +14,12 @@ SOUND = Store(controller=True)
 CARELESS = Store(controller=True, waits_for_replicas=False, syncs=False, hands_over=False, keeps_primary=False)
 UNFENCED = Store(fences=False)
 STUCK_STANDBY = Store(rejoins=False, overloaded=True)  # the overload is no excuse: it only repeats one line, and has no server
+UNRESOLVING = Store(follows_names=False)
 SINGLE = Store(nodes=1, syncs=False)
 SHARDED = Store(shards=2, waits_for_replicas=False)
 NEMESES = {
     CARELESS: "assess,default",
+    UNRESOLVING: "assess,new-address",
     STUCK_STANDBY: "assess,-kill,-partition,-pause,-power",  # each row that restarts a follower would wait for it
 }
 
@@ -27,6 +29,7 @@ FAILING = {
     "primary-kill": CARELESS,
     "primary-isolation": CARELESS,
     "primary-freeze": UNFENCED,
+    "new-address": UNRESOLVING,
     "controller-kill": CARELESS,
     "power-cut": CARELESS,
 }
@@ -135,7 +138,12 @@ def test_a_damaged_copy_is_replaced(assessed):
 
 def test_a_single_server_has_no_rows_for_others(assessed):
     assessment = assessed(SINGLE)
-    assert {part.failure for part in assessment.results.assessed.not_played} == {"replica-restart", "primary-freeze", "controller-kill"}
+    assert {part.failure for part in assessment.results.assessed.not_played} == {
+        "new-address",
+        "replica-restart",
+        "primary-freeze",
+        "controller-kill",
+    }
     assert list_failed(assessment) == ["power-cut"]
     for failure in assessment.rows:
         assert_row_is_true(assessment, failure)

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 MAX_NAMED_NODES = 3
 PARTICIPLES = {
+    "address_change": "moved to another address",
     "bit_flip": "hit by bit flips",
     "chunks": "hit by file corruption",
     "clients": "cut off from clients",

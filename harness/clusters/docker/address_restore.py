@@ -38,6 +38,11 @@ class NetworkAddresses(NamedTuple):
     addresses: tuple[str, ...]
     fixed: tuple[str, ...] = ()
 
+    @property
+    def is_movable(self) -> bool:
+        """Whether Docker chooses the first address, which is the IPv4 one if there is any."""
+        return self.addresses[0] not in self.fixed
+
 
 def read_addresses(inspection: Mapping[str, Any]) -> tuple[NetworkAddresses, ...]:
     """Return a container's current addresses from its `docker inspect` output; a stopped container has none."""

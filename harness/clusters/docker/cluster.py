@@ -28,6 +28,7 @@ from splitbrain.harness.clusters.docker.application import locate_application
 from splitbrain.harness.clusters.docker.attach import attach_to
 from splitbrain.harness.clusters.docker.container_settings import register_container_secrets
 from splitbrain.harness.clusters.docker.copies.disks_nodes import CopyDisks
+from splitbrain.harness.clusters.docker.copies.mover import describe_moving
 from splitbrain.harness.clusters.docker.copies.tracing import TracedCopy
 from splitbrain.harness.clusters.docker.created import CreatedContainers, remove_run
 from splitbrain.harness.clusters.docker.endpoints import FORWARDER, Endpoints
@@ -136,7 +137,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         if self.is_copy and POINT_EFFECT in self.spec.needs:
             await traced.open_tracer(self.plane.points, self.spec)
             self._traced_copy = TracedCopy(engine, cast(ChangingCluster, self), self._containers, self.plane.points)
-        self._offers = await self._in_thread(self._find_offers)
+        self._offers = [*await self._in_thread(self._find_offers), describe_moving(engine, self.is_copy)]
         await self._in_thread(self._nodes.watch)
         # Start the agent and create the containers concurrently. Wait for all steps even if one fails, so that `down` finds everything.
         steps: list[Any] = [self.plane.open()]
@@ -500,7 +501,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
 
     def _take_down(self, keep: bool, problems: list[str]) -> None:
         """Remove what the run created, unless `keep` is set. Raise SetupError with the earlier problems and any new ones."""
-        for resource in (self._nodes, self._endpoints):
+        for resource in (self._copy_mover, self._nodes, self._endpoints):
             if resource is not None:
                 resource.close()
         with self._connected_engine.translate_errors("removing the run's containers"):

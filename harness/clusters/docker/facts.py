@@ -24,6 +24,7 @@ from splitbrain.harness.clusters.attached.facts import (
 )
 from splitbrain.harness.clusters.attached.restart_risks import assess_restart
 from splitbrain.harness.clusters.attached.sockets import parse_listening_ports, trace_calls
+from splitbrain.harness.clusters.docker.address_restore import read_addresses
 from splitbrain.harness.clusters.docker.created import LAUNCHER
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.health_watchers import find_health_watchers
@@ -104,6 +105,7 @@ def _container(node: Node, inspected: Mapping[str, Any], processes: Sequence[tup
     networks = (inspected.get("NetworkSettings") or {}).get("Networks") or {}
     risks = assess_restart(node.label, inspected)
     aliases = [alias for network in networks.values() for alias in network.get("Aliases") or ()]
+    attachments = read_addresses(inspected)
     return Container(
         name=node.label,
         service=node.role,
@@ -121,6 +123,7 @@ def _container(node: Node, inspected: Mapping[str, Any], processes: Sequence[tup
         on_restart=tuple(risks.changes),
         host_names=tuple(filter(None, [config.get("Hostname"), *aliases])),
         memory_limit=int((inspected.get("HostConfig") or {}).get("Memory") or 0),
+        has_fixed_address=bool(attachments) and not any(attachment.is_movable for attachment in attachments),
     )
 
 

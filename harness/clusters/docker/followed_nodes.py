@@ -10,6 +10,7 @@ from typing import Any, cast
 
 from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker.copies.editor import CopyEditor
+from splitbrain.harness.clusters.docker.copies.mover import CopyMover
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.exit_reports import ExitReports
 from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit, inspect_exit
@@ -39,6 +40,7 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
     _roster: Roster | None = None  # only of attached containers
     _health: ProjectHealth | None = None  # likewise
     _copy_editor: CopyEditor | None = None
+    _copy_mover: CopyMover | None = None
     _admitted: Sequence[Node] = ()
 
     def _start_following(self) -> None:
@@ -46,6 +48,7 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
         self._roster = Roster(engine, cluster, self._containers, self._exit_reports)
         if self.spec.attach.copy is not None:
             self.editor = self._copy_editor = CopyEditor(engine, self.spec.attach.copy, cluster, self._containers, self._roster)
+            self.mover = self._copy_mover = CopyMover(engine, cluster, self._containers)
 
     def follow_changes(self, basis: Basis) -> contextlib.AbstractAsyncContextManager[None]:
         """Return a context at whose end the nodes are compared with the attached containers."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
+from splitbrain.harness.core.failures.new_address import explain_no_move, move_primary
 from splitbrain.harness.core.failures.steps import (
     ABSENCE_S,
     RESTART_S,
@@ -13,6 +14,7 @@ from splitbrain.harness.core.failures.steps import (
     hit_primary,
     hit_replica,
 )
+from splitbrain.harness.core.protocols.addresses import ONLY_IN_COPY
 
 FAILURES = (
     Failure(
@@ -81,6 +83,19 @@ FAILURES = (
         spoils_copy=False,
         expects=Expectation.TAKEOVER,
         loses_by=("partition",),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
+        name="new-address",
+        says="{primary} changes its address",
+        manual="The primary is stopped, and returns at another IP address, while its peers, managers and proxies keep running.",
+        steps=lambda layout: [move_primary(layout)],
+        needs=(explain_no_move,),
+        copy_only=ONLY_IN_COPY,
+        must_be_named=True,
+        spoils_copy=True,  # an idle service may still have the old address, and a Sentinel keeps it as that of a replica
+        expects=Expectation.RECOVERY,
+        loses_by=(),
         loses_unreplaced_by=(),
     ),
     Failure(

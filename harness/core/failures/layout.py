@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from splitbrain.harness.core.addressing import Addressing
+
 
 class Layout(NamedTuple):
     """What decides the form of a system's failures.
@@ -13,6 +15,7 @@ class Layout(NamedTuple):
     has_front   the load goes through another container: an application or a proxy
     without_data  the containers that a selector would take for replicas, although they store nothing
     controller  the container that chooses the primaries, if it is none itself
+    addressing  whether the primary can get another address
     """
 
     data_nodes: int
@@ -22,6 +25,7 @@ class Layout(NamedTuple):
     has_front: bool = False
     without_data: tuple[str, ...] = ()
     controller: str = ""
+    addressing: Addressing = Addressing()
 
     @property
     def has_replicas(self) -> bool:

@@ -18,6 +18,7 @@ import msgspec
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.addresses import AddressMover
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
 from splitbrain.harness.core.protocols.entry_point import EntryPoint
@@ -190,6 +191,7 @@ class ClusterDefaults(Defaults, Protocol):
     command_variables: Mapping[str, str] = EMPTY_ENV  # what a user's command on the controller needs to address this cluster
     former_nodes: Sequence[Node] = ()  # those that were removed during the run, and so are no longer in `nodes`
     editor: NodeEditor | None = None  # only a disposable copy has one
+    mover: AddressMover | None = None  # likewise
     is_hurried: bool = False  # set by an interrupted run on a copy: `down` then waits for nothing to recover
     needs_tidying: bool = True  # cleared by an attached run that ends before its first write
     needs_application_tidying: bool = False  # set before the first write through `ClusterSpec.application`

@@ -54,6 +54,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     mount_sources  each of `volumes` -> the volume's name, or the path on the host; only Docker tells these
     health_watcher  what may restart it once it seems unhealthy, such as "a liveness probe"; "" if nothing was found
     memory_limit  the bytes of memory that it may use; 0 if it has no limit. Only Docker tells this
+    has_fixed_address  its configuration sets its address on every network; only Docker tells this
     """
 
     name: str
@@ -81,6 +82,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     mount_sources: Mapping[str, str] = {}
     health_watcher: str = ""
     memory_limit: int = 0
+    has_fixed_address: bool = False
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "processes", tuple(map(strip_emulator, self.processes)))

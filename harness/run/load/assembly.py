@@ -28,6 +28,7 @@ from splitbrain.harness.run.progress.live import LiveView
 from splitbrain.harness.run.recovery.client_recovery import ClientRecovery
 from splitbrain.harness.run.recovery.final_phase import FinalPhase
 from splitbrain.harness.run.recovery.heal_worker import Recover
+from splitbrain.harness.run.recovery.moved_nodes import MovedNodes
 from splitbrain.harness.run.recovery.settling import Settling
 from splitbrain.harness.run.workers.attached_load import FailureWatch
 from splitbrain.harness.store.events import EventLog
@@ -101,6 +102,7 @@ def assemble_load(inputs: LoadInputs) -> LoadParts:
         phases,
         plane=plane,
         await_nodes=await_nodes,
+        moved=MovedNodes(running.cluster, bool(plan.via), events, view.say, interrupted),
         context=workload.context,
         say=view.say,
         stop_load=load_stop.event,

@@ -14,6 +14,7 @@ from splitbrain.harness.run.load.phases import Phases
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.recovery.client_recovery import ClientRecovery, OpenOnly, await_route, probe_route
 from splitbrain.harness.run.recovery.heal_worker import HealWorker, Recover
+from splitbrain.harness.run.recovery.moved_nodes import MovedNodes
 from splitbrain.harness.run.workers.attached_load import is_any_server_full, recover_without_clients
 from splitbrain.harness.store.plan import Plan
 
@@ -32,6 +33,7 @@ class Recovery:
         *,
         plane: FaultPlane,
         await_nodes: Recover,
+        moved: MovedNodes,
         context: WorkloadContext,
         say: Say,
         stop_load: asyncio.Event,
@@ -40,6 +42,7 @@ class Recovery:
         self._plan, self._system, self._clients, self._client_recovery = plan, system, clients, client_recovery
         self._application, self._phases, self._await_nodes, self._context = application, phases, await_nodes, context
         self._say, self._stop_load, self._interrupted = say, stop_load, interrupted
+        self._moved = moved
         self._target = system.running.target
         self._ready_timeout_s = float(self._target.opt["ready_timeout"])
         # First the nodes may need their full time, and then the clients.
@@ -57,6 +60,7 @@ class Recovery:
             await self._client_recovery.wait(self._ready_timeout_s, self._say, self._stop_load)
         if not unrecovered and self.may_still_fail_over() and self._target.network is None:
             await await_route(self._probe_route, self._ready_timeout_s, self._say, self._interrupted)
+        await self._moved.await_proxies(self._ready_timeout_s)
         return unrecovered
 
     def may_still_fail_over(self) -> bool:
@@ -67,7 +71,8 @@ class Recovery:
     async def _wait_for_nodes(self) -> list[dict[str, Any]]:
         """The clients must not keep the last connections of an attached system from the readiness check."""
         is_formed_again = self._target.reforms and not self._plan.attach  # that may repair a node
-        waiting = self._system.health.await_recovery(self._await_nodes(), may_give_up=not is_formed_again)
+        has_moves = await self._moved.has_moves()  # a node that repeats an error may only be waiting for a cached address to expire
+        waiting = self._system.health.await_recovery(self._await_nodes(), may_give_up=not is_formed_again and not has_moves)
         if not self._plan.attach:
             return await waiting
         return await recover_without_clients(waiting, self._are_clients_in_the_way, self._clients.pause)

@@ -150,6 +150,7 @@ class Setup(NamedTuple):
             has_front,
             admission.without_data,
             admission.controller,
+            addressing=admission.addressing,
         )
 
     def design_failure(self) -> Design:

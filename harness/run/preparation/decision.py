@@ -21,6 +21,7 @@ from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.varied_sql import RANDOM, SQL, HasVariedSql
 from splitbrain.harness.core.system_files import has_toml_suffix
 from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.run.preparation.addressing import survey_addressing
 from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import suggest_plan
@@ -179,6 +180,8 @@ def _admit(request: Request, facts: Facts, system: SystemReport | None) -> Admis
         confirmed=request.confirmed,
         hazards=_assess_hazards(facts, system),
     )
+    if not plan.is_borrowed:
+        admission = msgspec.structs.replace(admission, addressing=survey_addressing(system, facts.project.containers))
     if system is None or not system.answered:
         return admission
     is_asked = bool(system.risk) and not request.confirmed

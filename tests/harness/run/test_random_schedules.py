@@ -19,6 +19,7 @@ SYSTEMS = [
 ]
 KINDS = ("partition,kill,pause", "clock,pause,restart", "partition,delay,loss", "kill,slow_cpu,partition", "stop,clock,partition")
 UNSURVIVABLE_FAULTS = {
+    "address_change",
     "bit_flip",
     "chunks",
     "truncate",

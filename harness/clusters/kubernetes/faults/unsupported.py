@@ -17,6 +17,7 @@ UNSUPPORTED_EFFECTS = {
     "disk:damage": "damage to a persistent volume cannot be undone, and other pods may use the volume",
     "clock:real": "it would set the clock of the Kubernetes node, which all its pods share; remove real = true",
     "log_recycling": "it could cost a replica its log for good",
+    "address": "Kubernetes chooses the addresses of pods; `delete` usually gives a new one",
     "version": "it would change the workload's image, and the user's workloads stay as they are",
     "membership": "it would change the workload's members, and the user's workloads stay as they are",
 }

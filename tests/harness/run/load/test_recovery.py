@@ -13,6 +13,7 @@ from splitbrain.harness.run.load.recovery import Recovery
 from splitbrain.harness.run.load.settled import SettleEvidence, choose_settle_s
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.planning.setup import Setup
+from splitbrain.harness.run.recovery.moved_nodes import MovedNodes
 from splitbrain.harness.run.recovery.settling import MIN_SETTLE_S
 from splitbrain.harness.run.watchers.active_faults import ActiveFault
 from splitbrain.harness.store.events import EventLog
@@ -47,6 +48,7 @@ def make_recovery(world, down):
         world.phases,
         plane=None,
         await_nodes=AsyncMock(return_value=down),
+        moved=MovedNodes(SimpleNamespace(mover=None), False, Mock(), print, asyncio.Event()),
         context=WorkloadContext(["n1"], 1, "", {}, "", 1),
         say=print,
         stop_load=asyncio.Event(),

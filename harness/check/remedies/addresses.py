@@ -1,0 +1,61 @@
+"""Explains why a system did not get over a node's new address, from who was seen to use the old one."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from splitbrain.harness.core.fixes import Change, Fix
+from splitbrain.harness.core.protocols.addresses import MOVED_EVENT, Caller, RecordedMove
+
+MECHANISM = "old-address"
+EXPLAINED_TYPES = frozenset({"not-recovered", "two-primaries", "replicas-differ"})
+FIX_ADDRESSES = "Give each server a fixed address, with ipv4_address on a network that has a subnet"
+SENTINEL_ACTION = (
+    f"{FIX_ADDRESSES}. Or use names: `resolve-hostnames yes`, `announce-hostnames yes` and a name in `sentinel monitor`, and "
+    "`replica-announce-ip NAME` on each server; but Sentinel may then not fail over while a lookup is slow"
+)
+PROXY_ACTION = (
+    "Let the proxy look the name up again, as with `resolvers` in HAProxy or `resolver 127.0.0.11 valid=10s` in nginx; "
+    "or give each server an ipv4_address"
+)
+SERVICE_ACTION = "Let it look the name up for each new connection, or give each server an ipv4_address"
+NEEDS_SUBNET = Change(obstacle="you must choose a subnet that is free on your host, and correct the addresses that the nodes have stored")
+NEEDS_OWN_SETTINGS = Change(obstacle="it is a change to the configuration or code of that service")
+
+
+def select_address_fixes(events: Sequence[Mapping[str, Any]], broken: Collection[str], has_other_fix: bool) -> list[Fix]:
+    """Return the fixes for a run whose anomalies have the types `broken`."""
+    if EXPLAINED_TYPES.isdisjoint(broken):
+        return []
+    moves = [msgspec.convert(event, RecordedMove) for event in events if event["event"] == MOVED_EVENT]
+    fixes = [fix for move in moves for fix in _explain_callers(move)]
+    if fixes or has_other_fix or not moves:
+        return fixes
+    says = f"{_describe_move(moves[0])}, but no container was seen to use the old address"
+    action = "If the same node recovers from a stop, the address is the cause: give each server an ipv4_address"
+    return [Fix(says, action, MECHANISM, change=NEEDS_SUBNET)]
+
+
+def _explain_callers(move: RecordedMove) -> Iterator[Fix]:
+    members, proxies, services = ([each for each in move.callers if each.kind == kind] for kind in ("member", "proxy", "service"))
+    if members:
+        has_sentinel = any(member.role == "sentinel" for member in members)
+        action = SENTINEL_ACTION if has_sentinel else FIX_ADDRESSES
+        yield Fix(_describe_calls(move, members), action, MECHANISM, change=NEEDS_SUBNET)
+    if proxies:
+        yield Fix(_describe_calls(move, proxies), PROXY_ACTION, MECHANISM, change=NEEDS_OWN_SETTINGS)
+    if services:
+        yield Fix(_describe_calls(move, services), SERVICE_ACTION, MECHANISM, change=NEEDS_OWN_SETTINGS)
+
+
+def _describe_move(move: RecordedMove) -> str:
+    old = " and ".join(move.old)
+    return f"{move.node} moved from {old} to {' and '.join(move.new)}" if move.new else f"{move.node} lost the address {old}"
+
+
+def _describe_calls(move: RecordedMove, callers: Sequence[Caller]) -> str:
+    verb = "connects" if len(callers) == 1 else "connect"
+    return f"{_describe_move(move)}, but {', '.join(caller.node for caller in callers)} still {verb} to the old address"

@@ -1,0 +1,22 @@
+"""When a primary can return at another address, and when that could matter."""
+
+from __future__ import annotations
+
+from splitbrain.harness.core.failures.declaration import Step
+from splitbrain.harness.core.failures.layout import Layout
+from splitbrain.harness.core.failures.steps import RESTART_S
+
+
+def move_primary(layout: Layout) -> Step:
+    """Return the step that restarts the primary at another address. It is quick, like a deployment, so no takeover is awaited."""
+    usual_target = "primary" if layout.has_replicas else "primary-or-one"
+    return {"fault": "address_change", "target": layout.addressing.only_movable or usual_target, "for": RESTART_S}
+
+
+def explain_no_move(layout: Layout) -> str:
+    """Return why a new address is impossible or would test nothing, or ""."""
+    if layout.addressing.unmovable:
+        return layout.addressing.unmovable
+    if not layout.addressing.has_callers and not layout.has_front:
+        return "no other container was seen to use it; to test a proxy, add --via"
+    return ""
