@@ -6,7 +6,7 @@ import zlib
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
-from splitbrain.harness.check.losses.write_account import may_hide_loss
+from splitbrain.harness.check.losses.write_account import NOT_READ, may_hide_loss
 from splitbrain.harness.core.durations import format_upper_bound
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
@@ -200,9 +200,19 @@ def _list_hidden_doubts(part: Part, results: Results) -> Iterator[Reason]:
         # A power cut that finds no written file counts as idle, but the loss shows its effect.
         if has_fault_lost_writes and set(checker.get("codes", ())) == {NOT_TESTED}:
             continue
+        # Who accepts that a node stays broken cannot ask for its final read.
+        if name == "coverage" and set(checker.get("codes", ())) == {NOT_READ.code} and _are_only_broken_nodes_unread(results):
+            continue
         if checker.get("valid") == "unknown":
             code = next(iter(checker.get("codes", ())), OTHER_REASON)
             yield Reason(code, checker.get("reason") or f"the checker {name} reached no verdict")
     for counts in results.at_end:
         if may_hide_loss(counts):
             yield from counts.doubts
+
+
+def _are_only_broken_nodes_unread(results: Results) -> bool:
+    """Return whether the final reads missed some nodes that did not recover, and reached all others."""
+    broken = {anomaly.witness.get("node") for anomaly in results.anomalies if anomaly.type == NOT_RECOVERED}
+    unread = {node for counts in results.at_end for node in counts.unread}
+    return bool(unread) and unread <= broken and all(counts.nodes for counts in results.at_end)
