@@ -18,6 +18,7 @@ from typing import Any, ClassVar
 import msgspec
 
 from splitbrain.harness.core.errors import Unsupported, summarize_error
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
@@ -36,6 +37,7 @@ class LogRecycling(Fault):
     effect: ClassVar[str] = LOG_RECYCLING
     consequences: ClassVar = (Consequence.UNKNOWN,)  # a replica or a backup that still needs the log must be rebuilt
     impact: ClassVar = Impact()
+    provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     instant: ClassVar[bool] = True
     title: ClassVar[str] = "a primary drops the log that its settings do not keep for an absent replica"
 

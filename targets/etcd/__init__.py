@@ -231,6 +231,10 @@ class Etcd(Database):
             installed_hint="raise --rate, so that a node misses over 5,000 writes",
         )
 
+    def explain_no_recycling(self) -> str:
+        """The leader keeps 5,000 entries before its last snapshot, and takes one only every --snapshot-count entries."""
+        return "the leader drops its log only after thousands of writes, and then sends a snapshot"
+
     def maintenance(self) -> Mapping[str, Callable[[Access], Any]]:
         """Return compaction, which drops old revisions, defragmentation, which rewrites the database file, and a change of leader."""
         return {"compaction": _compact, "defragmentation": _defragment, "leadership-transfer": UnsweptAction(_transfer_leadership)}

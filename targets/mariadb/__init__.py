@@ -151,6 +151,10 @@ class Mariadb(SqlDatabase):
         """Return the recipe with Debian's packages."""
         return start.RECIPE
 
+    def explain_no_recycling(self) -> str:
+        """Load does not hasten the expiry of a binary log, and PURGE BINARY LOGS would drop what the owner's setting keeps."""
+        return "a binary log stays for as long as binlog_expire_logs_seconds says, and a replica that is away for longer must be rebuilt"
+
     def explain_manual_restart(self) -> str:
         """Galera restarts by itself only if all members have saved the same view, and a clean shutdown deletes that."""
         return "a Galera cluster whose members have all left may need an operator" if self.opt["topology"] == "galera" else ""

@@ -163,6 +163,10 @@ class Mongodb(Database):
         """Return None if the node has applied everything that the primary has written so far, else what it lacks."""
         return await topology.find_lag(access)
 
+    def explain_no_recycling(self) -> str:
+        """Filling the oplog would only exceed the size that the owner has chosen, which no secondary survives."""
+        return "the oplog keeps as much as oplogSizeMB says, and a secondary that misses more must be resynced"
+
     def maintenance(self) -> Mapping[str, Action]:
         """Return a checkpoint, and a step-down, which only a primary with a current secondary accepts."""
 

@@ -8,6 +8,7 @@ https://www.postgresql.org/docs/current/warm-standby.html#STREAMING-REPLICATION
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import NamedTuple
 
 from splitbrain.harness.core.errors import Definite, Unsupported
@@ -24,6 +25,7 @@ READER_WAIT_S = 8.0  # for a standby or the archiver to get one segment
 POLL_S, CHECKPOINT_EVERY_S = 0.05, 0.5
 NO_PRIVILEGE = "42501"
 SYMPTOM = "has already been removed"
+SYNCHRONOUS_COUNT = re.compile(r"\s*(?:any|first)?\s*(\d+)\s*\(", re.IGNORECASE)  # as in ANY 2 (a, b, c)
 SUGGESTED_KEEP = {"wal_keep_size": "1GB", "wal_keep_segments": "64"}  # the second is its name before PostgreSQL 13
 
 # The limits are in MB, except for wal_keep_segments.
@@ -31,6 +33,8 @@ LIMITS_SQL = """select name, current_setting(name), case when unit is null then 
 else setting::bigint * 1048576 / pg_size_bytes(current_setting('wal_segment_size')) end
 from pg_settings where name in ('wal_keep_size', 'wal_keep_segments', 'max_slot_wal_keep_size')"""
 SLOTS_SQL = "select slot_name from pg_replication_slots where not active and restart_lsn is not null order by 1"
+SYNCHRONOUS_SQL = """select current_setting('synchronous_standby_names'), current_setting('synchronous_commit'),
+(select count(*) from pg_stat_replication where coalesce(sync_priority, 1) > 0)"""  # an ordinary user sees no priority
 SEGMENT_SQL = "select pg_walfile_name(pg_current_wal_lsn())"
 HAS_SEGMENT_SQL = "select exists (select from pg_ls_waldir() where name = %s)"
 UNSENT_SQL = "select exists (select from pg_stat_replication where state in ('catchup', 'streaming') and sent_lsn < %s::pg_lsn)"
@@ -85,8 +89,10 @@ async def recycle_wal(access: Access) -> Recycling:
     async with topology.connect(access) as connection:
         retention = await _read_retention(connection, is_patroni)
         if retention.is_too_small_to_test():
-            return Recycling(held_by=retention.describe())
+            raise Unsupported(f"its WAL is held by {retention.describe()}, so little that the test itself could exceed it")
         try:
+            if not retention.describe() and await _are_commits_blocked(connection):
+                return Recycling(held_by="synchronous_standby_names, which stops all commits while the standby is away")
             return await _advance(connection, retention)
         except Definite as error:
             if not str(error).startswith(NO_PRIVILEGE):
@@ -108,6 +114,15 @@ async def _read_retention(connection: PostgresConnection, is_patroni: bool) -> R
     return Retention(keep, slot_limit, tuple(name for (name,) in await connection.ask(SLOTS_SQL)), is_patroni)
 
 
+async def _are_commits_blocked(connection: PostgresConnection) -> bool:
+    """Return whether commits wait for the absent standby. Then no ordinary load would fill a segment."""
+    ((names, commit_mode, confirming),) = await connection.ask(SYNCHRONOUS_SQL)
+    if not names.strip() or commit_mode in ("off", "local"):
+        return False
+    count = SYNCHRONOUS_COUNT.match(names)
+    return bool(confirming < (int(count[1]) if count else 1))
+
+
 async def _advance(connection: PostgresConnection, retention: Retention) -> Recycling:
     ((segment,),) = await connection.ask(SEGMENT_SQL)
     for _ in range(SEGMENTS):
@@ -122,7 +137,7 @@ async def _advance(connection: PostgresConnection, retention: Retention) -> Recy
             return Recycling(held_by=await _name_slow_reader(connection, segment))
         await asyncio.sleep(CHECKPOINT_EVERY_S)
         await connection.ask("checkpoint")
-    return Recycling(symptom=SYMPTOM, risk=build_risk(retention.keep))
+    return Recycling(symptom=SYMPTOM, risk=build_risk(retention.keep, await _is_archiving(connection)))
 
 
 async def _finish_segment(connection: PostgresConnection) -> None:
@@ -139,22 +154,27 @@ async def _name_slow_reader(connection: PostgresConnection, segment: str) -> str
     """Return who has not released a segment in time. Raise Definite if nobody needs it."""
     if slots := await connection.ask(SLOTS_IN_SEGMENT_SQL, segment):
         return f"the slot {', '.join(name for (name,) in slots)}, whose reader lags"
-    if await connection.ask("show archive_mode") != [("off",)]:
+    if await _is_archiving(connection):
         return "the archiver, which did not get it archived; a copy cannot reach an archive outside the project"
     raise Definite(f"the segment {segment} is still there, although no setting keeps it")
+
+
+async def _is_archiving(connection: PostgresConnection) -> bool:
+    return await connection.ask("show archive_mode") != [("off",)]
 
 
 async def _is_true(connection: PostgresConnection, query: str, value: str) -> bool:
     return bool((await connection.ask(query, value))[0][0])
 
 
-def build_risk(keep: Limit) -> Risk:
+def build_risk(keep: Limit, is_archiving: bool) -> Risk:
     """Return the risk of a primary that keeps no WAL for its standbys."""
     value = SUGGESTED_KEEP[keep.name]
+    way_back = "needs a restore_command that reaches the archive" if is_archiving else "can only be rebuilt"
     return Risk(
         (),
-        f"{keep.name} is {keep.value} and no slot holds the WAL, so a standby that misses one segment can only be rebuilt; "
-        "meanwhile it passes pg_isready, and serves old data",
+        f"{keep.name} is {keep.value} and no slot holds the WAL, so a standby that misses one segment {way_back}; "
+        "meanwhile it passes pg_isready, and answers with old data",
         f"Set {keep.name} = {value} on the primary, or give each standby a replication slot and set max_slot_wal_keep_size",
         cost="that much more disk on the primary, and a standby that misses more must still be rebuilt",
         change=Change("postgres", (f"{keep.name}={value}",), "A standby that has already lost its WAL needs a new base backup"),

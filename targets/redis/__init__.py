@@ -16,6 +16,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.log_recycling import Recycling
 from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.shards import Shard
@@ -34,6 +35,7 @@ from splitbrain.targets.database import (
     serving_nodes,
 )
 from splitbrain.targets.redis import detect, fixes, standing_risks, start, topology
+from splitbrain.targets.redis.backlog import overrun_backlog
 from splitbrain.targets.redis.client import SCAN_PAGE_SIZE, RedisClient
 from splitbrain.targets.redis.connection import DOCS_URL, RedisConnection, load_library
 from splitbrain.targets.redis.forgotten import FORGOTTEN, find_forgotten_primaries
@@ -279,6 +281,11 @@ class Redis(Database):
             )
         behind = int(primary_info["master_repl_offset"]) - int(own_info["slave_repl_offset"])
         return f"{behind} bytes behind the primary" if behind > 0 else None
+
+    async def recycle_log(self, access: Access) -> Recycling:
+        """Write until the primary's replication backlog has lost what it holds now."""
+        shard_key = next((shard.key for shard in self.shards if access.node.name in shard.nodes), access.site.run_id)
+        return await overrun_backlog(access, shard_key)
 
     def maintenance(self) -> Mapping[str, Action]:
         """Return the rewrite of the append-only file or the snapshot."""

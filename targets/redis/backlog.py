@@ -27,10 +27,10 @@ async def overrun_backlog(access: Access, shard_key: str) -> Recycling:
         size = int(info["repl_backlog_size"])
         setting = f"repl-backlog-size = {size / MB:g}mb"
         if size > MAX_BACKLOG_BYTES:
-            return Recycling(held_by=setting)
+            raise Unsupported(f"{setting} is more than the {MAX_BACKLOG_BYTES // MB}mb that a run fills")
         max_memory = int(info.get("maxmemory", 0))
         if max_memory and int(info["used_memory"]) + 2 * size + SLACK_BYTES > max_memory:  # the buffers could evict the run's keys
-            return Recycling(held_by=f"{setting}, which maxmemory leaves no room to fill")
+            raise Unsupported(f"maxmemory leaves no room to fill {setting}")
         try:
             await _write_past(connection, key, int(info["master_repl_offset"]), 2 * size + SLACK_BYTES)
         except Definite as error:

@@ -29,6 +29,8 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     keeps_primary  a controller that has restarted leaves the primary alone; otherwise it appoints another at once
     follows_names  the others find a server at a new address; otherwise they go on calling the old one
     rejoins        a follower serves again after a restart; otherwise it only repeats STUCK_LINE
+    keeps_log      a primary keeps its log for a follower that is down
+    resyncs        a follower whose log the primary has recycled gets a snapshot; otherwise it only repeats STUCK_LINE
 
     names_shards   its target tells the run which nodes form a shard
     misses_first_poll  the last shard does not answer the first poll for the primaries
@@ -48,6 +50,8 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     keeps_primary: bool = True
     follows_names: bool = True
     rejoins: bool = True
+    keeps_log: bool = True
+    resyncs: bool = True
 
     names_shards: bool = True
     misses_first_poll: bool = False

@@ -13,12 +13,13 @@ from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.write_samples import IS_SAMPLING
 from testkit.simulation.replication import Shard
 from testkit.simulation.servers import PAUSED, Server
-from testkit.simulation.stores import FAILOVER_S
+from testkit.simulation.stores import FAILOVER_S, STUCK_LINE
 from testkit.simulation.world import TICK_S, World
 
 PROGRAM, CONTROLLER_PROGRAM = "simulated-store", "simulated-controller"
 REQUEST_S = 0.002
 ASYNCHRONOUS = sb.Risk(("failover", "partition"), "the primary does not wait for its replicas", "Set waits_for_replicas")
+SHORT_LOG = sb.Risk((), "the primary keeps no log for its followers", "Set keeps_log")
 UNSYNCED = sb.Risk(("power-cut",), "writes are acknowledged before they are on the disk", "Set syncs")
 
 
@@ -122,6 +123,14 @@ class SimulatedStore(sb.Target):
         store = get_world(access.site).store
         has_risk = {ASYNCHRONOUS: store.nodes > 1 and not store.waits_for_replicas, UNSYNCED: not store.syncs}
         return [risk for risk, is_present in has_risk.items() if is_present]
+
+    async def recycle_log(self, access: sb.Access) -> sb.Recycling:
+        await asyncio.sleep(REQUEST_S)
+        world = get_world(access.site)
+        if world.store.keeps_log:
+            return sb.Recycling(held_by="keeps_log")
+        world.recycle_log(world.servers[access.node.name])
+        return sb.Recycling(symptom=STUCK_LINE, risk=SHORT_LOG)
 
     async def ready(self, access: sb.Access) -> str | None:
         world = get_world(access.site)

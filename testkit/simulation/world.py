@@ -89,6 +89,14 @@ class World:
         """Take note of a read that is answered now."""
         self._reads.append((sent, key, answer))
 
+    def recycle_log(self, primary: Server) -> None:
+        """Drop the log that the followers of this primary need, if they are down."""
+        shard = self.find_shard(primary)
+        assert shard is not None
+        for server in shard.servers:
+            if self.conditions.has(DOWN, server.name) and not self.store.resyncs:
+                server.is_stuck = True
+
     def inject(self, fault: str, effect: Effect) -> None:
         """Put a fault into effect."""
         self.conditions.effects[fault] = effect

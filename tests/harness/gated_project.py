@@ -55,7 +55,7 @@ HARMLESS = {
     "reset",
 }
 HARMLESS |= {"scheduling", "slow_cpu"}
-UNSUPPORTED = {"delete", "disk_eio", "disk_full", "disk_slow", "io_error", "membership", "power", "upgrade"}
+UNSUPPORTED = {"delete", "disk_eio", "disk_full", "disk_slow", "io_error", "log_recycling", "membership", "power", "upgrade"}
 MECHANISMS = {find("faults", name).effect: Mechanism("", "imitated", works=name not in UNSUPPORTED) for name in list_registered("faults")}
 IN_MEMORY = Survey(holds="7 keys", endangered_by={Consequence.ENDS_PROCESS: "its keys are only in memory"})
 SYSTEM_FILE = """port = 2379

@@ -15,12 +15,14 @@ CARELESS = Store(controller=True, waits_for_replicas=False, syncs=False, hands_o
 UNFENCED = Store(fences=False)
 STUCK_STANDBY = Store(rejoins=False, overloaded=True)  # the overload is no excuse: it only repeats one line, and has no server
 UNRESOLVING = Store(follows_names=False)
+FORGETFUL = Store(keeps_log=False, resyncs=False)
 SINGLE = Store(nodes=1, syncs=False)
 SHARDED = Store(shards=2, waits_for_replicas=False)
 NEMESES = {
+    FORGETFUL: "assess,replica-absence",
     CARELESS: "assess,default",
     UNRESOLVING: "assess,new-address",
-    STUCK_STANDBY: "assess,-kill,-partition,-pause,-power",  # each row that restarts a follower would wait for it
+    STUCK_STANDBY: "assess,-kill,-partition,-pause,-power,-replica-absence",  # each row that restarts a follower would wait for it
 }
 
 FAILING = {
@@ -31,6 +33,7 @@ FAILING = {
     "primary-freeze": UNFENCED,
     "new-address": UNRESOLVING,
     "controller-kill": CARELESS,
+    "replica-absence": FORGETFUL,
     "power-cut": CARELESS,
 }
 
@@ -141,6 +144,7 @@ def test_a_single_server_has_no_rows_for_others(assessed):
     assert {part.failure for part in assessment.results.assessed.not_played} == {
         "new-address",
         "replica-restart",
+        "replica-absence",
         "primary-freeze",
         "controller-kill",
     }

@@ -16,6 +16,7 @@ from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES, Evidence, is_last_before_total_power_cut
 from splitbrain.harness.check.losses.write_fates import Write, find_fates, take_sample
 from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES, TORN_FILE, select_repairs
+from splitbrain.harness.check.remedies.retention import select_retention_fixes
 from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
 from splitbrain.harness.core.fixes import RISKS_EVENT, Fix, FoundRisk, Mechanism, RecordedRisks
@@ -56,7 +57,8 @@ def select_fixes(case: Case, results: Results) -> list[Fix]:
     repairs = select_repairs(case, results, evidence, recorded.found)
     # If no setting repairs a torn file, syncing it at least makes the damage rare.
     preventions = list_companions([fix for fix in repairs if fix.change and fix.change.obstacle], events)
-    return [*fixes, *repairs, *(fix for fix in preventions if fix not in fixes)]
+    retentions = select_retention_fixes(case, results, evidence.serving if recorded.fails_over else ())
+    return [*fixes, *repairs, *retentions, *(fix for fix in preventions if fix not in fixes)]
 
 
 def list_open_risks(run: Path, failure: Failure) -> list[Fix]:

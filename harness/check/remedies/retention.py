@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.timeline.recycled_logs import PrimaryLog, list_primary_logs
 from splitbrain.harness.core.fixes import Fix, Risk
@@ -11,14 +13,14 @@ from splitbrain.harness.store.results import Results
 RECYCLED_LOG = "recycled-log"  # the mechanism of these fixes
 
 
-def select_retention_fixes(case: Case, results: Results, standbys: list[str]) -> list[Fix]:
-    """Return a fix for each risk whose symptom a broken node shows. `standbys` need it too, since they may become the primary."""
+def select_retention_fixes(case: Case, results: Results, successors: Collection[str]) -> list[Fix]:
+    """Return a fix for each risk whose symptom a broken node shows. The `successors` of a primary need it too."""
     broken = [anomaly for anomaly in results.anomalies if anomaly.type == "not-recovered" and "node" in anomaly.witness]
     primaries_by_risk: dict[Risk, set[str]] = {}
     for log in list_primary_logs(case.timeline.faults):
         if log.outcome.risk is not None and any(_shows_symptom(case, anomaly, log) for anomaly in broken):
             primaries_by_risk.setdefault(log.outcome.risk, set()).add(log.node)
-    return [_make_fix(risk, sorted(primaries.union(standbys))) for risk, primaries in primaries_by_risk.items()]
+    return [_make_fix(risk, sorted(primaries.union(successors))) for risk, primaries in primaries_by_risk.items()]
 
 
 def _shows_symptom(case: Case, anomaly: Anomaly, log: PrimaryLog) -> bool:

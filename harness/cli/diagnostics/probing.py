@@ -189,7 +189,7 @@ def probe_possible_faults(project: ProjectReport, copy: Copy | None = None) -> N
     possible = [row.fault for row in build_support_rows(probed) if row.cells["docker"][0]]
     if copy is not None:
         lacking = frozenset() if copy.disks.get("works") else EFFECTS_NEEDING_VOLUME
-        needing_schedule = {"command", "version", "membership", "maintenance"}
+        needing_schedule = {"command", "version", "membership", "maintenance", "log_recycling"}
         project.possible = [name for name in possible if find("faults", name).effect not in lacking | needing_schedule]
         return
     # The probe's node has a disk of its own, so it shows nothing about the user's disks.

@@ -1,4 +1,4 @@
-"""The steps and the condition of the failure `replica-absence`."""
+"""The steps of the failure `replica-absence`."""
 
 from __future__ import annotations
 
@@ -14,8 +14,3 @@ def outlast_log(layout: Layout) -> list[Step]:
     away = {**hit_replica(layout, LONGEST_ABSENCE_S, "stop", force=True), "name": "away", "until": "recycling done"}
     primaries = "all-primaries" if layout.primaries > 1 else "primary"
     return [away, {"fault": "log_recycling", "target": primaries, "name": "recycling", "when": "away begins"}]
-
-
-def explain_no_recycling(layout: Layout) -> str:
-    """Return why no primary can be made to recycle its log, or ""."""
-    return "" if layout.recycles_log else "its target has no quick way to make the primary drop its log"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from splitbrain.harness.core.failures.absence import outlast_log
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
 from splitbrain.harness.core.failures.new_address import explain_no_move, move_primary
 from splitbrain.harness.core.failures.steps import (
@@ -109,6 +110,19 @@ FAILURES = (
         spoils_copy=False,
         expects=Expectation.NO_OUTAGE,
         loses_by=(),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
+        name="replica-absence",
+        says="a replica is away for long",
+        manual="A replica is stopped until the primary has [recycled its log](#a-replica-is-away-for-long), and started again.",
+        steps=outlast_log,
+        needs=(explain_no_replica, lambda layout: layout.no_recycling),
+        copy_only="it could cost a replica its log for good, so it needs a copy: --compose FILE",
+        must_be_named=True,
+        spoils_copy=False,
+        expects=Expectation.NO_OUTAGE,
+        loses_by=("replica-crash",),
         loses_unreplaced_by=(),
     ),
     Failure(

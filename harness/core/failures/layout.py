@@ -16,6 +16,7 @@ class Layout(NamedTuple):
     without_data  the containers that a selector would take for replicas, although they store nothing
     controller  the container that chooses the primaries, if it is none itself
     addressing  whether the primary can get another address
+    no_recycling  why its primary cannot be made to drop the log that an absent replica needs, or ""
     """
 
     data_nodes: int
@@ -26,6 +27,7 @@ class Layout(NamedTuple):
     without_data: tuple[str, ...] = ()
     controller: str = ""
     addressing: Addressing = Addressing()
+    no_recycling: str = ""
 
     @property
     def has_replicas(self) -> bool:

@@ -493,7 +493,12 @@ class Target:
         It is called while a replica is away, and never on a system that the run did not start. Change no setting, and do not exceed a
         retention that the owner has chosen and no replica could survive: return it in `held_by`. Raise `Unsupported` if there is no way.
         """
-        raise Unsupported(f"{self.name} has no `recycle_log` method")
+        raise Unsupported(self.explain_no_recycling())
+
+    def explain_no_recycling(self) -> str:
+        """Return why no primary can be made to recycle its log, or "" if the target has a `recycle_log` of its own."""
+        has_own = type(self).recycle_log is not Target.recycle_log
+        return "" if has_own else "its target cannot make a primary recycle its log"
 
     def unpromised(self) -> Mapping[str, str]:
         """Return the effects of faults that the system does not promise to survive, such as "disk:power", each with the reason.

@@ -14,7 +14,8 @@ from splitbrain.harness.experiments.search.episodes import MEMBERSHIP_EPISODE
 from splitbrain.harness.experiments.search.loop import SearchLoop
 from splitbrain.harness.run.preflight.fault_notices import EFFECTS_NEEDING_OWN_NODES
 
-UNSEARCHABLE_FAULTS = frozenset({"command", "address_change"})  # one needs a line in a schedule, and the other changes a copy for good
+# A command needs a line in a schedule, and the others change a copy for good.
+UNSEARCHABLE_FAULTS = frozenset({"command", "address_change", "log_recycling"})
 MAX_LISTED = 10
 
 

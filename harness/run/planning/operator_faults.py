@@ -20,24 +20,20 @@ def list_hooks(target: Target) -> frozenset[str]:
     return frozenset(hook for hook, is_declared in declared.items() if is_declared)
 
 
-def restrict_mechanisms(mechanisms: Mapping[str, Mechanism], target: Target) -> Mapping[str, Mechanism]:
-    """Return a cluster's mechanisms. That of maintenance works only if the target has actions."""
-    if target.maintenance():
-        return mechanisms
-    return {**mechanisms, MAINTENANCE: Mechanism(MAINTENANCE, works=False, why=f"{target.name} declares no maintenance actions")}
+def fit_mechanisms(mechanisms: Mapping[str, Mechanism], plan: Plan, target: Target) -> Mapping[str, Mechanism]:
+    """Return the cluster's mechanisms, corrected for the faults that the target carries out."""
+    fitted = {**mechanisms, LOG_RECYCLING: _describe_log_recycling(plan, target)}
+    if MAINTENANCE not in list_hooks(target):
+        fitted[MAINTENANCE] = Mechanism(MAINTENANCE, works=False, why=f"{target.name} declares no maintenance actions")
+    return fitted
 
 
-def can_recycle_log(target: Target) -> bool:
-    """Return whether the target has a `recycle_log` of its own."""
-    return type(target).recycle_log is not Target.recycle_log
-
-
-def describe_log_recycling(plan: Plan, target: Target) -> Mechanism:
+def _describe_log_recycling(plan: Plan, target: Target) -> Mechanism:
     """Return the mechanism of `log_recycling`, which is the target's, and no cluster's."""
     if plan.is_borrowed:
         return Mechanism(LOG_RECYCLING, works=False, why="it could cost a replica its log for good, so it needs a copy: --compose FILE")
-    if not can_recycle_log(target):
-        return Mechanism(LOG_RECYCLING, works=False, why=f"{target.name} has no `recycle_log` method")
+    if why := target.explain_no_recycling():
+        return Mechanism(LOG_RECYCLING, works=False, why=why)
     return Mechanism(LOG_RECYCLING, "the target's own requests")
 
 

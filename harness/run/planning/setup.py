@@ -42,7 +42,7 @@ from splitbrain.harness.run.planning.default_load import (
     may_add_removes,
     settle_load_style,
 )
-from splitbrain.harness.run.planning.operator_faults import find_reservations, list_hooks, restrict_mechanisms
+from splitbrain.harness.run.planning.operator_faults import find_reservations, fit_mechanisms, list_hooks
 from splitbrain.harness.run.planning.row_reads import imply_row_options
 from splitbrain.harness.run.planning.steps import read_steps
 from splitbrain.harness.run.planning.tracing import explain_default_without_places, explain_untraced
@@ -151,6 +151,7 @@ class Setup(NamedTuple):
             admission.without_data,
             admission.controller,
             addressing=admission.addressing,
+            no_recycling=self.target.explain_no_recycling(),
         )
 
     def design_failure(self) -> Design:
@@ -195,7 +196,7 @@ class Setup(NamedTuple):
             known["elections"] = False  # each episode would wait in vain for a new primary
         known |= {"hooks": list_hooks(self.target), "unpromised": find_reservations(plan, self.target)}
         if known.get("mechanisms") is not None:
-            known["mechanisms"] = restrict_mechanisms(known["mechanisms"], self.target)
+            known["mechanisms"] = fit_mechanisms(known["mechanisms"], plan, self.target)
         if known.get("mechanisms") is not None or topology is not None:  # a random mix leaves out what the system need not survive
             known["unpromised"] |= {**self.unsuitable, **self.unpromised}
         if not plan.schedule and (why := self.target.explain_manual_restart()):

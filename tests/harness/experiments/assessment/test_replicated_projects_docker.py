@@ -17,7 +17,7 @@ TOP = Path(__file__).parents[4]
 CASES = tomllib.loads((TOP / "bench" / "assessment.toml").read_text())
 
 
-def assess(folder, file, must=(), may=()):
+def assess(folder, file, must=(), may=(), lacks=()):
     """Play all rows, and return them by name. Those in `must` have to be invalid, and those in `may` can be."""
     with assert_nothing_remains():
         done = run_splitbrain(folder, "run", "--compose", file, "--nemesis", "assess")
@@ -27,7 +27,7 @@ def assess(folder, file, must=(), may=()):
     false_alarms = [name for name, row in rows.items() if row["valid"] is False and name not in (*must, *may)]
     if missed or false_alarms:
         raise WrongVerdict(f"missed: {missed}; false alarms: {false_alarms}")
-    assert list(rows) == [name for name in list_failure_names() if name != "controller-kill"]
+    assert list(rows) == [name for name in list_failure_names() if name not in ("controller-kill", *lacks)]
     assert [name for name, row in rows.items() if row["valid"] == "unknown" or None in (row["lost"], row["writes_down_s"])] == []
     assert done.returncode == (1 if must else 0)
     return rows
@@ -50,7 +50,7 @@ def test_etcd(tmp_path):
     for name in names:
         own = [f"--name={name}", f"--advertise-client-urls=http://{name}:2379", f"--initial-advertise-peer-urls=http://{name}:2380"]
         services[name] = {"image": image, "command": [*shared, *own], "volumes": ["/data"]}
-    rows = assess(tmp_path, write_compose(tmp_path, services))
+    rows = assess(tmp_path, write_compose(tmp_path, services), lacks=["replica-absence"])
     assert all(rows[name]["new_primary"] for name in ("primary-kill", "primary-isolation", "primary-freeze"))
 
 
