@@ -96,7 +96,7 @@ class Observer:
             return
         results = json.loads((self.folder / "results.json").read_text())
         nodes = {service["name"]: service["nodes"] for service in results["assessed"]["services"]}
-        unread = iter(self._lines)
+        unread = list(self._lines)
         for row in results["assessment"]:
             part = self.folder / row["part"]
             probed = self._probed.get(part, {})
@@ -106,10 +106,19 @@ class Observer:
                 "nodes": nodes[row["service"]],
                 "findings": [finding["type"] for finding in row["findings"]],
                 "names_risk": bool(row["risks"]),
-                "printed_s": next((seconds for seconds, line in unread if f"{row['says']}: " in line), None),
+                "printed_s": _take_line(unread, f"{row['says']}: "),
                 "probe": probed,
                 "agrees": compare_figures(row, probed, nodes[row["service"]]),
             }
+
+
+def _take_line(lines: list[tuple[float, str]], text: str) -> float | None:
+    """Remove the first line with this text, and return its time. Rows are not played in the order of the table."""
+    for index, (seconds, line) in enumerate(lines):
+        if text in line:
+            del lines[index]
+            return seconds
+    return None
 
 
 def _read_phase(part: Path) -> str:
@@ -143,7 +152,7 @@ def measure_case(case: Case, checkout: Path) -> Row:
     file = checkout / case.path
     if not case.repository:
         shutil.copytree((TOP / case.path).parent, file.parent, dirs_exist_ok=True, ignore=shutil.ignore_patterns("store"))
-    command = [sys.executable, "-P", "-m", "splitbrain", "run"]
+    command = [sys.executable, "-P", "-m", "splitbrain", "run", "--jobs", "1"]  # the probe follows one copy at a time
     if file.name not in DEFAULT_FILES:
         command += ["--compose", file.name]
     if rows_only := "--rows-only" in sys.argv:

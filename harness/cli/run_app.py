@@ -136,6 +136,7 @@ def run(
     schedule: Schedule = "",
     interval: Annotated[float, seconds("Mean time between faults of one kind.", group=FAULTS)] = defaults.INTERVAL,
     require_faults: Annotated[bool, flag("--require-faults", "Report UNKNOWN if a fault cannot be injected here.", FAULTS)] = False,
+    jobs: Annotated[int | None, value("N", "Number of rows to play at once (default: as many as the load allows).", group=FAULTS)] = None,
     trial: Annotated[str, value("NAME", "Run only this trial or scenario of a file, or this finding of a recording.", group=FAULTS)] = "",
     exhaustive: Annotated[bool, flag("--exhaustive", "With an application: also try the faults that are equivalent.", FAULTS)] = False,
     consistency: Consistency = "",

@@ -28,7 +28,7 @@ MODES = {
     "copy": Mode(
         "Test a disposable copy of a Compose file, with every fault.",
         ("compose.yaml", "-f compose.yaml -f ci.yaml --env-file ci.env", "./shop --profile cluster --set-up ./form-cluster.sh"),
-        {"compose", "service", "via", "client", "isolation_table", "keep", COPY},
+        {"compose", "service", "via", "client", "isolation_table", "keep", "jobs", COPY},
         f"By default, each of these failures is played alone: {', '.join(list_failure_names())}.",
     ),
     "recording": Mode(

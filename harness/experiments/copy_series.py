@@ -11,7 +11,7 @@ import json
 import os
 import platform
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
@@ -32,6 +32,7 @@ from splitbrain.harness.store.plan import Plan
 MAX_NETWORKS = 16  # of all copies together; Docker's default address pools hold about 30
 MIN_CORES_FOR_TWO, MIN_BYTES_FOR_TWO = 8, 15 << 30  # of an Engine whose load cannot be measured
 FIXED_SUBNET = "the Compose file fixes a subnet, which only one copy at a time can have"
+UNMEASURED_ENGINE = "the load of a Docker Engine on another machine or in a VM is not measured"
 
 
 class CopySeries(NamedTuple):
@@ -74,13 +75,22 @@ def _limit_to_one_job(jobs: int | None) -> int:
 
 def _choose_unmeasured_jobs() -> int | None:
     """Return a cautious number of runs if the containers run on another kernel, whose load is not seen here. Otherwise return None."""
-    with contextlib.closing(Engine()) as engine, engine.translate_errors("querying the Docker Engine"):
-        info = engine.api.info()
-    is_same_kernel = (info.get("KernelVersion"), info.get("NCPU")) == (platform.release(), os.cpu_count())
-    if is_same_kernel and engine.endpoint.url.startswith("unix:"):
+    info, is_measurable = _inspect_engine()
+    if is_measurable:
         return None
     is_large = info.get("NCPU", 0) >= MIN_CORES_FOR_TWO and info.get("MemTotal", 0) >= MIN_BYTES_FOR_TWO
     jobs = 2 if is_large else 1
-    why = "the load of a Docker Engine on another machine or in a VM is not measured"
-    print_notices([f"note: {format_count(jobs, 'run')} at a time, because {why}; --jobs changes that"])
+    print_notices([f"note: {format_count(jobs, 'run')} at a time, because {UNMEASURED_ENGINE}; --jobs changes that"])
     return jobs
+
+
+def is_engine_measurable() -> bool:
+    """Return whether the containers run on this kernel, so that their load is seen here."""
+    return _inspect_engine()[1]
+
+
+def _inspect_engine() -> tuple[dict[str, Any], bool]:
+    with contextlib.closing(Engine()) as engine, engine.translate_errors("querying the Docker Engine"):
+        info = engine.api.info()
+    is_same_kernel = (info.get("KernelVersion"), info.get("NCPU")) == (platform.release(), os.cpu_count())
+    return info, is_same_kernel and engine.endpoint.url.startswith("unix:")

@@ -34,7 +34,7 @@ from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import report_write_errors
 
 PrepareRun = Callable[[Mapping[str, Any], set[str], ExitStack], tuple[Decision, bool]]
-REFUSED_OPTIONS = ("keep", "junit", "trial", "isolation_table", "accept")
+REFUSED_OPTIONS = ("keep", "junit", "trial", "isolation_table", "accept", "jobs")
 # The fields of a plan that decide how likely a run is to show an anomaly. A seed does not: it only picks among equally good runs.
 TEST_FIELDS = ["workload", "nemesis", "interval", "time_limit", "nodes", "cluster", "rate", "concurrency", "op_timeout", "healthy"]
 TEST_FIELDS += ["final_wait", "consistency", "stop_on_anomaly", "max_connections", "max_traffic", "via"]

@@ -126,6 +126,7 @@ def _make_request(options: Mapping[str, Any], explicit: set[str]) -> tuple[Reque
         is_stored=is_plan_file(target),
         confirmed=bool(options.get("yes")),
         other_options=tuple(list_other_options(options, explicit)),
+        jobs=options.get("jobs"),
     )
     return request, bool(options["allow_commands"]) or not _is_replay(request.plan, target)
 

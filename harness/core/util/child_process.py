@@ -42,12 +42,12 @@ def fork_with_pipe(work: Callable[[int], None]) -> tuple[int, int]:
     return pid, read_fd
 
 
-def exit_with_parent(parent: int) -> None:
-    """Arrange for this process to be killed when `parent` exits, or now if it has exited. Call this right after the fork."""
-    if not _request_death_signal():
+def exit_with_parent(parent: int, number: int = signal.SIGKILL) -> None:
+    """Arrange for this process to get a signal when `parent` exits, or be killed now if it has exited. Call this right after the fork."""
+    if not _request_death_signal(number):
         import threading
 
-        threading.Thread(target=_watch_parent, args=(parent,), daemon=True).start()
+        threading.Thread(target=_watch_parent, args=(parent, number), daemon=True).start()
     if os.getppid() != parent:
         os.kill(os.getpid(), signal.SIGKILL)
 
@@ -60,18 +60,18 @@ def format_signal(number: int) -> str:
         return f"signal {number}"
 
 
-def _request_death_signal() -> bool:
+def _request_death_signal(number: int) -> bool:
     if sys.platform != "linux":
         return False
     try:
         import ctypes
 
-        return bool(ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0) == 0)
+        return bool(ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, int(number), 0, 0, 0) == 0)
     except (ImportError, OSError, AttributeError):
         return False
 
 
-def _watch_parent(parent: int) -> None:
+def _watch_parent(parent: int, number: int) -> None:
     while os.getppid() == parent:
         time.sleep(POLL_INTERVAL_S)
-    os.kill(os.getpid(), signal.SIGKILL)
+    os.kill(os.getpid(), number)

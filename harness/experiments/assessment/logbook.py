@@ -13,7 +13,7 @@ from splitbrain.harness.core.masking import mask
 from splitbrain.harness.experiments.assessment.parts import NOT_REACHED
 from splitbrain.harness.experiments.assessment.player import Attempt, Unfit
 from splitbrain.harness.experiments.single_run import CRASH_FILE, RunEnd
-from splitbrain.harness.report.assessment.rows import format_progress, get_assessed
+from splitbrain.harness.report.assessment.rows import format_progress, get_assessed, name_row
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import AssessmentRecord, Part, write_assessment
 from splitbrain.harness.store.files import replace_file
@@ -21,6 +21,7 @@ from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import report_write_errors
 
 STOPPED_ON_ANOMALY = "--stop-on-anomaly ended the run"
+SET_ASIDE_FOLDER = "set-aside"
 
 
 class Logbook:
@@ -36,6 +37,7 @@ class Logbook:
         self.results: dict[str, Results] = {}
         self.failed_run: RunEnd | None = None
         self.warned: set[str] = set()
+        self._has_stopped = False
 
     def list_waiting(self) -> list[Part]:
         """Return the parts that have yet to be played, or to be finished."""
@@ -70,7 +72,29 @@ class Logbook:
         for line in format_progress(results, part).splitlines():
             self.say(line)
         if self._stops_on_anomaly and results.valid is False:
+            self._has_stopped = True
             self.give_up(STOPPED_ON_ANOMALY)
+
+    def restore(self, row: Part) -> None:
+        """Let a row wait again, as it was before an attempt that does not count."""
+        self.update(row)
+        if self._has_stopped:
+            self.give_up(STOPPED_ON_ANOMALY)
+
+    def set_aside(self, row: Part, attempt: Attempt, why: str) -> None:
+        """Restore a row, and move the run of its attempt out of the parts. The verdict still names a violation in it."""
+        self.warned.update(attempt.warnings)
+        self.restore(row)
+        name = name_row(judge_assessment(self.folder, self.record, self.results), row)
+        self.say(f"{name}: set aside until it can be played alone, because {why}")
+        run = self.folder / attempt.part.folder
+        kept = Path(SET_ASIDE_FOLDER, run.name)
+        with report_write_errors(self.folder.parent, "the assessment has ended"):
+            (self.folder / SET_ASIDE_FOLDER).mkdir(exist_ok=True)
+            run.rename(self.folder / kept)
+        if attempt.results is not None and attempt.results.valid is False:
+            found = f"{row.failure} in {row.service} was invalid beside other rows ({', '.join(attempt.results.broken)})"
+            self.record.notes.append(f"{found}, which does not count, because {why}; that run is in {kept}")
 
     def give_up(self, reason: str, service: str = "") -> None:
         """Record why the remaining rows, of one service or of all, are not played."""

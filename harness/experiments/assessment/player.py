@@ -186,11 +186,6 @@ class Player:
         attempt.results, part.folder = None, ""
 
 
-def get_run_id(part: Part) -> str:
-    """Return the id of the run of a part that has begun. The name of its folder ends with it."""
-    return part.folder.rpartition("-")[2]
-
-
 def _find_damage(results: Results, setup: Setup) -> Unfit | None:
     """Return why a run's results rule out another failure on the same system, or None."""
     occasion = setup.plan.failure or "the episodes"

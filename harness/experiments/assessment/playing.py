@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 import traceback
+from collections.abc import Mapping
 from pathlib import Path
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, summarize_error
@@ -18,6 +19,7 @@ from splitbrain.harness.experiments.assessment.logbook import Logbook
 from splitbrain.harness.experiments.assessment.order import choose_next_row
 from splitbrain.harness.experiments.assessment.parts import list_row
 from splitbrain.harness.experiments.assessment.player import Attempt, Player
+from splitbrain.harness.experiments.assessment.room import ONE_AT_A_TIME, RoomMeter
 from splitbrain.harness.experiments.assessment.services import Service
 from splitbrain.harness.experiments.assessment.stage import Stage, decide_when_healthy
 from splitbrain.harness.experiments.assessment.wishes import explain_unwanted
@@ -104,8 +106,34 @@ class Assessment:
     def _play_parts(self, logbook: Logbook) -> None:
         risks = {name: decision.risk for name, decision in self._admitted.items()}
         player = Player(self._stage, logbook.folder, risks, logbook.update, logbook.note_fresh_start)
-        _play_in_turn(player, logbook)
+        if (copies := self._play_until_room(player, logbook)) > 1:
+            self._play_side_by_side(player, logbook, risks, copies)
+        while logbook.list_waiting():
+            _play_next_row(player, logbook)
         play_episodes(self._request, [self._stage.services[name] for name in self._admitted], player, logbook)
+
+    def _play_until_room(self, player: Player, logbook: Logbook) -> int:
+        """Play rows alone, until one shows that the machine has room for several. Return for how many, or 1 if it never will."""
+        while logbook.list_waiting():
+            meter = RoomMeter(self._stage.baseline)
+            _play_next_row(player, logbook)
+            if len(logbook.list_waiting()) < 2 or logbook.failed_run is not None:
+                break
+            room = meter.estimate_room(self._stage.located, self._request.jobs)
+            if room.obstacle:
+                logbook.say(f"note: one row at a time, because {room.obstacle}")
+            if room.obstacle or room.copies > 1:
+                return room.copies
+        return 1
+
+    def _play_side_by_side(self, player: Player, logbook: Logbook, risks: Mapping[str, str], copies: int) -> None:
+        from splitbrain.harness.experiments.assessment.lane import Brief
+        from splitbrain.harness.experiments.assessment.side_by_side import SideBySide  # it loads Docker's SDK
+
+        logbook.say(f"playing up to {copies} rows at once, each on its own copy; {ONE_AT_A_TIME}")
+        lanes = SideBySide(Brief(self._stage, logbook.folder, risks), logbook, copies, player.unfit)
+        lanes.play()
+        player.take_back(lanes.unfit)
 
     def _finish(self, logbook: Logbook) -> RunEnd:
         folder, failed_run = logbook.folder, logbook.failed_run
@@ -123,15 +151,14 @@ class Assessment:
         return RunEnd(folder, results, EXIT_INTERRUPTED if self._record.interrupted else results.exit_code)
 
 
-def _play_in_turn(player: Player, logbook: Logbook) -> None:
-    """Play the waiting rows in this process, one at a time."""
-    while waiting := logbook.list_waiting():
-        attempt = Attempt.begin(choose_next_row(waiting), logbook.warned)
-        try:
-            player.play_row(attempt)
-        finally:
-            logbook.enter(attempt)
-        logbook.conclude_row(attempt.part)
+def _play_next_row(player: Player, logbook: Logbook) -> None:
+    """Play one of the waiting rows in this process."""
+    attempt = Attempt.begin(choose_next_row(logbook.list_waiting()), logbook.warned)
+    try:
+        player.play_row(attempt)
+    finally:
+        logbook.enter(attempt)
+    logbook.conclude_row(attempt.part)
 
 
 def _summarize(error: SplitbrainError) -> str:

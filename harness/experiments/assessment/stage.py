@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import re
 from contextlib import ExitStack
 
@@ -14,6 +15,7 @@ from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import CopyDiscarded
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.experiments.assessment.room import Baseline
 from splitbrain.harness.experiments.assessment.services import Service, list_services
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.facts import Facts, inspect_selection, open_system
@@ -29,8 +31,8 @@ HEALTH_WAIT_S, HEALTH_POLL_S = 20.0, 1.0
 class Stage:
     """The system on which the rows are played. `resources` must hold nothing but the `open_system` that gave the facts."""
 
-    def __init__(self, request: Request, facts: Facts, resources: ExitStack) -> None:
-        self.request, self._facts, self._resources = request, facts, resources
+    def __init__(self, request: Request, facts: Facts, resources: ExitStack, baseline: Baseline) -> None:
+        self.request, self._facts, self._resources, self.baseline = request, facts, resources, baseline
         self.services = {service.name: service for service in list_services(request, facts)}
 
     @property
@@ -38,12 +40,47 @@ class Stage:
         """Whether a fresh system can be had."""
         return not self.request.plan.is_borrowed
 
+    @property
+    def located(self) -> Plan:
+        """The request's plan, with the present copy."""
+        return self._facts.located
+
     def renew(self) -> None:
         """Replace the copy. Raise SplitbrainError if the new one does not start, or has other services."""
         if not self.request.plan.compose_files:  # each run creates its own nodes
             return
         with contextlib.suppress(CopyDiscarded), self._resources.pop_all():
             raise CopyDiscarded
+        self._open_copy()
+
+    def prepare_twins(self) -> None:
+        """Let further copies start as quickly as if this one had been removed before them."""
+        from splitbrain.harness.clusters.docker.copies.lifecycle import remember_workers
+
+        remember_workers(self.request.plan.copy_source)
+
+    def open_twin(self, resources: ExitStack) -> Stage:
+        """In a fork: return a stage on a further copy, which lasts as long as `resources`. Raise SplitbrainError if it is no equal."""
+        first = self.located.copy
+        assert first is not None
+        for name in first.environment:  # or Compose would take the first copy for the original
+            del os.environ[name]
+        os.environ.update(self.baseline.environment)
+        twin = Stage(self.request, self._facts, resources, self.baseline)
+        twin._open_copy()
+        assert twin.located.copy is not None
+        if len(twin.located.copy.disks.get("devices", ())) < len(first.disks.get("devices", ())):
+            raise SetupError("the Engine has too few loop devices for the disks of another copy")
+        return twin
+
+    def remove_copy_early(self) -> None:
+        """In a fork: remove the copy. Its owner does that again later, and reports what is left."""
+        from splitbrain.harness.clusters.docker.copies.lifecycle import remove_copy_quietly
+
+        assert self.located.copy is not None
+        remove_copy_quietly(self.located.copy)
+
+    def _open_copy(self) -> None:
         plan = replace(self.request.plan, reuse_images=True, found_data=self._facts.located.found_data)
         self._facts = self._resources.enter_context(open_system(replace(self.request, plan=plan)))
         services = {service.name: service for service in list_services(self.request, self._facts)}

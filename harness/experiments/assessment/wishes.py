@@ -19,7 +19,8 @@ def check_wishes(request: Request) -> None:
     """Raise UsageError if the request asks for an assessment and for something that excludes one. This needs no running system."""
     plan = request.plan
     if not may_assess(request):
-        refuse_accepted_rows(request)
+        refuse_row_options(request)
+    _check_jobs(request)
     if defaults.ASSESS not in plan.nemesis:
         return
     if others := [name for name in plan.nemesis if name not in (defaults.ASSESS, *defaults.NEMESIS_NAMES, *plan.selected_failures)]:
@@ -35,11 +36,22 @@ def check_wishes(request: Request) -> None:
         raise UsageError("each row of this assessment has a cluster of its own, so none can be kept", way_out="leave out --keep")
 
 
-def refuse_accepted_rows(request: Request) -> None:
-    """Raise UsageError if a run that is no assessment has --accept."""
+def _check_jobs(request: Request) -> None:
+    if request.jobs is None or request.jobs == 1:
+        return
+    if request.jobs < 1:
+        raise UsageError(f"--jobs {request.jobs} is not a number of rows", way_out="use --jobs 1 or more")
+    if not request.plan.compose_files:
+        raise UsageError("only copies of a Compose file can play several rows at once", way_out="leave out --jobs, or use --compose FILE")
+
+
+def refuse_row_options(request: Request) -> None:
+    """Raise UsageError if a run that is no assessment has --accept, or several --jobs."""
+    hint = f"leave it out, or use {ASSESS_OPTION} without --schedule and --time-limit"
     if "accept" in request.explicit:
-        hint = f"leave it out, or use {ASSESS_OPTION} without --schedule and --time-limit"
         raise UsageError("--accept applies only to an assessment and to recorded requests", way_out=hint)
+    if request.jobs not in (None, 1):
+        raise UsageError("--jobs applies only to the rows of an assessment", way_out=hint)
 
 
 def may_assess(request: Request) -> bool:

@@ -17,6 +17,7 @@ class Request(msgspec.Struct, frozen=True):
     confirmed      the user has given --yes
     other_options  the words to append to each suggested command
     is_assessment  it is for the runs on one service of an assessment
+    jobs           how many rows of an assessment to play at once; None lets the load decide
     """
 
     plan: Plan
@@ -26,6 +27,7 @@ class Request(msgspec.Struct, frozen=True):
     confirmed: bool = False
     other_options: tuple[str, ...] = ()
     is_assessment: bool = False
+    jobs: int | None = None
 
     def leaves_open(self, option: str) -> bool:
         """Return whether Splitbrain may choose this option's value."""

@@ -73,6 +73,7 @@ class CopySettings(NamedTuple):
 
 DEFAULT_SETTINGS = CopySettings()
 _workers: dict[CopySource, set[str]] = defaultdict(set)  # what this command's earlier copies have shown
+_open_waits: dict[CopySource, ReadinessWait] = {}  # of the copy that is up
 
 
 @contextlib.contextmanager
@@ -103,13 +104,18 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         with engine.translate_errors("starting the copy"):
             notes = _start_copy(engine, compose, copy, readiness, source.set_up, settings.ready_timeout_s, say)
             jobs = readiness.list_jobs()
-        removal.callback(_remember_workers, source, readiness)
+        _open_waits[source] = readiness
+        removal.callback(_open_waits.pop, source, None)
+        removal.callback(remember_workers, source)
         for note in notes:
             say(f"note: {note}")
         yield msgspec.structs.replace(copy, notes=(*copy.notes, *notes), jobs=jobs)
 
 
-def _remember_workers(source: CopySource, readiness: ReadinessWait) -> None:
+def remember_workers(source: CopySource) -> None:
+    """Spare later copies the wait for those services of the present one that have turned out to be workers."""
+    if (readiness := _open_waits.get(source)) is None:
+        return
     with contextlib.suppress(*DOCKER_ERRORS):  # the next copy then waits for them again
         _workers[source] |= readiness.list_workers()
 
@@ -224,7 +230,14 @@ def _describe_kept(compose: Compose, copy: Copy) -> str:
     return f"the copy is kept: `{command}` lists it, and `splitbrain heal {copy.id}` removes it"
 
 
-def _remove_copy(engine: Engine, blueprint: Blueprint, say: Say) -> None:
+def remove_copy_quietly(copy: Copy) -> None:
+    """Remove a copy before the end of its block, which tries again and reports what is left. A fork may call this."""
+    with contextlib.suppress(SplitbrainError), contextlib.closing(Engine()) as engine:
+        _remove_copy(engine, copy, lambda _: None)
+    shutil.rmtree(Path(copy.file).parent, ignore_errors=True)
+
+
+def _remove_copy(engine: Engine, blueprint: Blueprint | Copy, say: Say) -> None:
     """Remove everything of a copy. A failure is printed and not raised, since it must replace neither a verdict nor an earlier error."""
     with defer_first_interrupt():
         with contextlib.suppress(OSError):  # the terminal may be gone
@@ -238,7 +251,7 @@ def _remove_copy(engine: Engine, blueprint: Blueprint, say: Say) -> None:
             say(f"warning: a part of the copy remains: {'; '.join(problems)}; run `splitbrain heal {blueprint.id}`")
 
 
-def _remove_objects(engine: Engine, blueprint: Blueprint) -> list[str]:
+def _remove_objects(engine: Engine, blueprint: Blueprint | Copy) -> list[str]:
     """Return what could not be removed."""
 
     def remove(container: str) -> None:

@@ -1,0 +1,96 @@
+"""Decides how many rows are played at once, from what the first copy has cost and from what forbids a second."""
+
+from __future__ import annotations
+
+import json
+import os
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from splitbrain.harness.core.system_files import has_toml_suffix
+from splitbrain.harness.core.util import clock
+from splitbrain.harness.core.util.machine_load import CpuMeter
+from splitbrain.harness.core.util.memory import list_shared_free_memory
+from splitbrain.harness.core.util.platforms import is_linux
+from splitbrain.harness.experiments.search.capacity import MEMORY_MARGIN, MIN_RUN_BYTES, TARGET_BUSY
+from splitbrain.harness.run.preparation.own_clients import has_own_clients
+from splitbrain.harness.store.plan import Plan
+
+MAX_COPIES = 4  # they start one after the other, so a further one would come too late
+MIN_MEASURED_S = 3.0
+ONE_AT_A_TIME = "--jobs 1 plays one at a time"
+
+
+class Baseline(NamedTuple):
+    """This process and its machine before the first copy. `free` has the free bytes of the machine, and of each cgroup with a limit."""
+
+    environment: Mapping[str, str]
+    free: Sequence[int]
+
+
+class Room(NamedTuple):
+    """How many copies may run at once. `obstacle` says why that is one for good, as a clause."""
+
+    copies: int
+    obstacle: str = ""
+
+
+def measure_baseline() -> Baseline:
+    """Return the present state."""
+    return Baseline(dict(os.environ), list_shared_free_memory())
+
+
+class RoomMeter:
+    """Measures the machine during one row. All of its load is charged to that row, so other programs make the estimate cautious."""
+
+    def __init__(self, baseline: Baseline) -> None:
+        self._baseline, self._meter, self._began = baseline, CpuMeter(), time.monotonic()
+
+    def estimate_room(self, located: Plan, jobs: int | None) -> Room:
+        """Return the room once the row has ended. `located` is the plan with the present copy, and `jobs` replaces the measurement."""
+        if located.copy is None or not clock.is_real():
+            return Room(1)
+        copies = jobs or self._count_fitting_copies()
+        if copies == 1:
+            return Room(1)
+        return limit_room(copies, located, is_measured=jobs is None)
+
+    def _count_fitting_copies(self) -> int:
+        load = self._meter.measure()
+        if load is None or time.monotonic() - self._began < MIN_MEASURED_S:
+            return 1
+        return count_fitting_copies(max(load.busy, load.of_quota), self._baseline.free, list_shared_free_memory())
+
+
+def count_fitting_copies(busy: float, free_before: Sequence[int], free_now: Sequence[int]) -> int:
+    """Return how many copies fit, if one keeps this share of the CPU busy, and has taken the memory that is no longer free."""
+    fitting = min(MAX_COPIES, TARGET_BUSY / busy) if busy > 0 else MAX_COPIES
+    for before, now in zip(free_before, free_now, strict=False):
+        copy_bytes = max(0, before - now) + MIN_RUN_BYTES  # the row's own processes have ended by now
+        fitting = min(fitting, 1 + (now - MIN_RUN_BYTES) / (MEMORY_MARGIN * copy_bytes))
+    return max(1, int(fitting))
+
+
+def limit_room(copies: int, located: Plan, is_measured: bool) -> Room:
+    """Return the room that the project and the Engine leave for this many copies."""
+    from splitbrain.harness.clusters.docker.copies.networks import has_fixed_subnet  # these load Docker's SDK
+    from splitbrain.harness.experiments import copy_series
+
+    assert located.copy is not None
+    model = json.loads(Path(located.copy.file).read_bytes())
+    if has_fixed_subnet(model):
+        return Room(1, copy_series.FIXED_SUBNET)
+    if located.keep:
+        return Room(1, "--keep keeps one copy")
+    if not is_linux():  # `run/supervise.py` says why a fork is unsafe elsewhere
+        return Room(1, "several need Linux")
+    if located.target and not has_toml_suffix(located.target) and has_own_clients(located.target):
+        return Room(1, "your client can be confined to only one copy at a time")
+    if is_measured and not copy_series.is_engine_measurable():
+        return Room(1, f"{copy_series.UNMEASURED_ENGINE}; --jobs changes that")
+    most = copy_series.MAX_NETWORKS // max(1, len(model.get("networks", ())))
+    if most < 2:
+        return Room(1, "Docker has too few subnets for the networks of two copies")
+    return Room(min(copies, most))

@@ -1,0 +1,233 @@
+"""Hands the waiting rows to several lanes (`lane.py`), and enters what they report.
+
+It leaves some rows waiting, for the command to play alone afterwards: those that load may have disturbed, and those that an error has
+broken off. So neither ever decides a verdict here.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import partial
+from multiprocessing.connection import wait
+
+from splitbrain.harness.core.util.hangup import note_interruption
+from splitbrain.harness.core.util.interrupts import SIGNALS
+from splitbrain.harness.core.util.machine_load import CpuMeter
+from splitbrain.harness.experiments.assessment import lane_leftovers
+from splitbrain.harness.experiments.assessment.disturbance import OVERLOADED, explain_disturbance
+from splitbrain.harness.experiments.assessment.lane import (
+    Begun,
+    Brief,
+    Lane,
+    Leaving,
+    Message,
+    Played,
+    Ready,
+    work_on_borrowed_copy,
+    work_on_own_copy,
+)
+from splitbrain.harness.experiments.assessment.logbook import Logbook
+from splitbrain.harness.experiments.assessment.order import choose_next_row
+from splitbrain.harness.experiments.assessment.parts import NOT_REACHED
+from splitbrain.harness.experiments.assessment.player import Attempt, Unfit
+from splitbrain.harness.experiments.search.capacity import TARGET_BUSY
+from splitbrain.harness.store.assessment import Part
+
+TICK_S = 0.5
+GIVEN_UP = Unfit("its copy was given up", is_routine=True)
+
+
+@dataclass
+class LaneState:
+    """What the command knows about a lane.
+
+    started      tells its process from a later one with the same id
+    row          the one that it plays, as it was before that
+    folder       that of the row's run, once it has one
+    had_company  another lane has existed during that row
+    """
+
+    lane: Lane
+    started: str
+    is_borrowed: bool
+    is_ready: bool = False
+    is_leaving: bool = False
+    row: Part | None = None
+    folder: str = ""
+    had_company: bool = False
+
+
+class SideBySide:
+    """One period with up to `copies` lanes. `unfit` describes the command's own copy, before and afterwards."""
+
+    def __init__(self, brief: Brief, logbook: Logbook, copies: int, unfit: Unfit | None) -> None:
+        self._brief, self._logbook, self._copies = brief, logbook, copies
+        self.unfit = unfit
+        self._states: list[LaneState] = []
+        self._taken: set[tuple[str, str]] = set()  # the rows that no lane is to get, by service and failure
+        self._may_start = True
+        self._interruptions = 0
+        self._meter = CpuMeter()
+
+    def play(self) -> None:
+        """Return once all lanes have ended. Raise KeyboardInterrupt then, if there was one."""
+        self._brief.stage.prepare_twins()
+        with self._count_interruptions():
+            try:
+                self._start_lane(is_borrowed=True)
+                while self._states or self._is_lane_wanted():
+                    self._steer()
+                    self._listen()
+            finally:
+                self._end_lanes()
+        if self._interruptions:
+            raise KeyboardInterrupt
+
+    @contextlib.contextmanager
+    def _count_interruptions(self) -> Iterator[None]:
+        """An exception could strike in the middle of a message, or between a fork and its record."""
+
+        def count(_number: int, _frame: object) -> None:
+            note_interruption()
+            self._interruptions += 1
+
+        previous = {number: signal.signal(number, count) for number in SIGNALS if signal.getsignal(number) is not signal.SIG_IGN}
+        try:
+            yield
+        finally:
+            for number, handler in previous.items():
+                signal.signal(number, handler)
+
+    def _list_open_rows(self) -> list[Part]:
+        return [part for part in self._logbook.list_waiting() if (part.service, part.failure) not in self._taken]
+
+    def _list_staying(self) -> list[LaneState]:
+        return [state for state in self._states if not state.is_leaving]
+
+    def _steer(self) -> None:
+        """Give each lane its next order, and start another if there is room."""
+        if self._interruptions:
+            for state in self._states:
+                state.lane.interrupt(self._interruptions)
+            return
+        for state in self._list_staying():
+            if state.is_ready and state.row is None:
+                self._employ(state)
+            elif not state.is_ready and not state.is_borrowed and not self._list_open_rows():  # its copy would come too late
+                state.is_leaving = True
+                state.lane.interrupt()
+        is_calm = self._check_calm()
+        if self._is_lane_wanted() and (is_calm or not self._list_staying()):
+            self._start_lane(is_borrowed=False)
+        for state in self._states:
+            state.had_company |= len(self._states) > 1
+
+    def _employ(self, state: LaneState) -> None:
+        rows = self._list_open_rows()
+        is_surplus = len(self._list_staying()) > self._copies and not state.is_borrowed
+        if not rows or is_surplus:
+            state.is_leaving = True
+            state.lane.send(None)
+            return
+        state.row, state.folder, state.had_company = choose_next_row(rows), "", False
+        self._taken.add((state.row.service, state.row.failure))
+        state.lane.send(Attempt.begin(state.row, self._logbook.warned))
+
+    def _check_calm(self) -> bool:
+        """Return whether the CPU has had room for a start since the last call. Whoever gives --jobs has decided that."""
+        load = self._meter.measure()
+        if self._brief.stage.request.jobs is not None:
+            return True
+        return load is not None and max(load.busy, load.of_quota) <= TARGET_BUSY
+
+    def _is_lane_wanted(self) -> bool:
+        """A start is the heaviest load, and the user's set-up command may not bear a twin. So there is one at a time."""
+        staying = self._list_staying()
+        if self._interruptions or not self._may_start or not all(state.is_ready for state in staying):
+            return False
+        return len(staying) < self._copies and bool(self._list_open_rows())
+
+    def _start_lane(self, is_borrowed: bool) -> None:
+        work = partial(work_on_borrowed_copy, self._brief, self.unfit) if is_borrowed else partial(work_on_own_copy, self._brief)
+        try:
+            lane = Lane(work, [state.lane for state in self._states])
+        except OSError as error:
+            self._stop_starting(f"no process could be started: {error.strerror}")
+            return
+        self._states.append(LaneState(lane, lane_leftovers.identify_process(lane.pid), is_borrowed))
+
+    def _stop_starting(self, why: str) -> None:
+        if self._may_start:
+            self._logbook.say(f"note: no further copy is started beside the others, because {why}")
+        self._may_start = False
+
+    def _listen(self) -> None:
+        readable = wait([state.lane.connection for state in self._states], TICK_S)
+        for state in [state for state in self._states if state.lane.connection in readable]:
+            if (message := state.lane.receive()) is not None:
+                self._handle(state, message)
+            else:
+                self._bury(state)
+
+    def _handle(self, state: LaneState, message: Message) -> None:
+        match message:
+            case Ready():
+                state.is_ready = True
+            case Begun(part):
+                state.folder = part.folder
+                self._logbook.update(part)
+            case Played(attempt):
+                self._enter(state, attempt)
+            case Leaving(unfit, error):
+                self._note_leaving(state, unfit, error)
+
+    def _enter(self, state: LaneState, attempt: Attempt) -> None:
+        logbook, row = self._logbook, state.row
+        assert row is not None
+        state.row = None
+        why = explain_disturbance(attempt, logbook.folder, logbook.record.accepted) if state.had_company else ""
+        if why:
+            logbook.set_aside(row, attempt, why)
+            if why == OVERLOADED:
+                self._copies = max(1, self._copies - 1)
+            return
+        logbook.enter(attempt)
+        if attempt.part.not_played != NOT_REACHED:
+            logbook.conclude_row(attempt.part)
+
+    def _note_leaving(self, state: LaneState, unfit: Unfit | None, error: str) -> None:
+        if unfit is not None and not state.is_leaving and self._list_open_rows():
+            self._logbook.note_fresh_start(unfit)
+        state.is_leaving = True
+        if error:
+            self._stop_starting(error)
+        if state.is_borrowed and (unfit is not None or error):
+            self.unfit = GIVEN_UP
+
+    def _bury(self, state: LaneState) -> None:
+        """Clean up after a lane that has ended."""
+        self._states.remove(state)
+        state.lane.reap()
+        if not state.is_leaving and not self._interruptions:
+            self._note_leaving(state, None, "the process of one has died")
+        if self._interruptions < 2:  # a second one abandons the clean-up, as everywhere
+            unfinished = state.folder if state.row is not None else ""
+            lane_leftovers.remove_leftovers(state.lane.pid, state.started, unfinished)
+        if state.row is None:
+            return
+        self._logbook.restore(state.row)
+        if not state.folder:  # its copy was found unfit before the row began
+            self._taken.remove((state.row.service, state.row.failure))
+
+    def _end_lanes(self) -> None:
+        """End the lanes that an error of the command has left. The logbook may be what has failed, so nothing is entered."""
+        for state in self._states:
+            state.lane.interrupt()
+        for state in self._states:
+            while state.lane.receive() is not None:
+                pass
+            state.lane.reap()
+            lane_leftovers.remove_leftovers(state.lane.pid, state.started, "")

@@ -1,0 +1,276 @@
+"""Rows on several copies at once. The lanes are real processes; the copies and each run's outcome are imitated, and leave files."""
+
+import contextlib
+import json
+import multiprocessing
+import os
+import signal
+import time
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from splitbrain.harness.cli.main import main
+from splitbrain.harness.clusters.docker.copies import lifecycle
+from splitbrain.harness.clusters.docker.copies.user_commands import export_variables
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.copies import Copy
+from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.experiments import copy_series, single_run
+from splitbrain.harness.experiments.assessment import lane_leftovers, room, side_by_side
+from splitbrain.harness.run.preparation import facts
+from splitbrain.harness.store.results import Results
+from tests.harness.experiments.assessment import test_playing
+from tests.harness.experiments.assessment.test_playing import ALONE, BROKEN, COPY, LOSS, ROWS, RUNNING, read_omissions, read_results
+
+project = test_playing.project
+GB, SECOND = 1 << 30, 10**9
+THREE = [*COPY, *ALONE, "--jobs", "3"]
+OVERLOAD = {"time": 9 * SECOND, "event": "overloaded", "since": 5 * SECOND, "lacks": "CPU"}
+STALL = {"time": 9 * SECOND, "event": "stalled", "since": 7 * SECOND}
+SETTLE = {"time": 4 * SECOND, "event": "phase", "phase": "settle"}
+TOO_LONG = {"valid": False, "counts": {"outage-too-long": 1}, "broken": ["outage-too-long"]}
+
+
+def record(what, **fields):
+    with open("journal", "a") as file:
+        file.write(json.dumps({"what": what, **fields}) + "\n")
+
+
+def read_journal(what):
+    lines = Path("journal").read_text().splitlines() if Path("journal").exists() else []
+    return [entry for entry in map(json.loads, lines) if entry["what"] == what]
+
+
+def await_condition(is_met):
+    deadline = time.monotonic() + 30
+    while not is_met():
+        assert time.monotonic() < deadline
+        time.sleep(0.01)
+
+
+def list_runs(failure):
+    return [run for run in read_journal("run") if run["failure"] == failure]
+
+
+def list_copies():
+    return list(Path("copies").iterdir())
+
+
+@pytest.fixture
+def lanes(project, monkeypatch):
+    """In a lane, `first_try` gives a failure's outcome, `events` its events, and `during` is called in its run.
+
+    The second row lasts until `company` rows have begun, so that these overlap however slow the machine is.
+    """
+    project.first_try, project.events, project.during, project.company = {}, {}, {}, 3
+    project.start_twin, project.twin_devices = lambda: None, {"data": "loop"}
+    Path("copies").mkdir()
+    project.command = os.getpid()
+
+    @contextlib.contextmanager
+    def provide_copy(plan):
+        is_twin = os.getpid() != project.command
+        assert "COMPOSE_PROJECT_NAME" not in os.environ
+        disks = {"devices": project.twin_devices if is_twin else {"data": "loop"}}
+        copy = Copy(f"{os.getpid()}-{time.monotonic_ns()}", "sb-1", "cluster.yaml", disks=disks)
+        Path("copies", copy.id).touch()
+        record("copy", id=copy.id)
+        try:
+            if is_twin:
+                project.start_twin()
+            with export_variables(copy.environment):
+                yield replace(plan, copy=copy)
+        finally:
+            Path("copies", copy.id).unlink(missing_ok=True)
+
+    def complete_run(run):
+        plan, is_in_lane = run.setup.plan, os.getpid() != project.command
+        folder = run.prepare(os.urandom(3).hex())
+        assert Path("copies", plan.copy.id).exists()
+        record("run", failure=plan.failure, copy=plan.copy.id, is_in_lane=is_in_lane, copies=len(list_copies()))
+        outcome, events = project.outcomes.get(plan.failure, {}), []
+        if is_in_lane:
+            outcome, events = project.first_try.get(plan.failure, outcome), project.events.get(plan.failure, [])
+            project.during.get(plan.failure, lambda: None)()
+            if plan.failure == ROWS[1]:
+                await_condition(lambda: len(read_journal("run")) >= project.company)
+        (folder / "events.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events))
+        if outcome is None:
+            return single_run.RunEnd(folder, None, 254)
+        results = replace(Results(1, str(folder), True, at_end=[AtEnd("adds", 100)]), **outcome)
+        return single_run.RunEnd(folder, results, results.exit_code)
+
+    def remove_leftovers(pid, _started, unfinished):
+        for copy in Path("copies").glob(f"{pid}-*"):
+            record("orphan", unfinished=unfinished)
+            copy.unlink()
+
+    monkeypatch.setattr(facts, "provide_copy", provide_copy)
+    monkeypatch.setattr(single_run, "complete_run", complete_run)
+    monkeypatch.setattr(lifecycle, "remove_copy_quietly", lambda copy: Path("copies", copy.id).unlink())
+    monkeypatch.setattr(lane_leftovers, "remove_leftovers", remove_leftovers)
+    monkeypatch.setattr(side_by_side, "TICK_S", 0.02)
+    yield project
+    assert not list_copies()
+
+
+def hang():
+    time.sleep(60)
+
+
+def test_each_row_is_played_once_and_shown_in_its_place(lanes, capfd):
+    lanes.outcomes = {"primary-kill": LOSS}
+    assert main(["run", *THREE]) == 1
+    assert sorted(run["failure"] for run in read_journal("run")) == sorted(ROWS)
+    assert list_runs(ROWS[1])[0]["copy"] != list_runs(ROWS[2])[0]["copy"]
+    assert max(run["copies"] for run in read_journal("run")) <= 3
+    rows = read_results()["assessment"]
+    assert [(row["failure"], row["lost"]) for row in rows] == [(name, 7 if name == "primary-kill" else 0) for name in ROWS]
+    progress = capfd.readouterr().err
+    assert all(progress.count(f"{row['says']}: ") == 1 for row in rows)
+
+
+@pytest.mark.parametrize("outcome", [{}, BROKEN])
+def test_no_row_follows_on_a_broken_copy_and_the_episodes_get_a_sound_one(lanes, outcome):
+    lanes.outcomes = {ROWS[1]: {"broken_containers": {"web": "it has exited"}}} if outcome else {}
+    main(["run", *COPY, "--jobs", "2"])
+    first, (episodes,) = list_runs(ROWS[1])[0]["copy"], list_runs("")
+    assert (episodes["is_in_lane"], episodes["copies"], episodes["copy"] == first) == (False, 1, not outcome)
+    if outcome:
+        assert [run["failure"] for run in read_journal("run") if run["copy"] == first] == ROWS[:2]
+
+
+@pytest.mark.parametrize(
+    ("first_try", "events"),
+    [(BROKEN, [OVERLOAD]), (LOSS, [SETTLE, OVERLOAD]), (BROKEN, [STALL]), (TOO_LONG, []), (None, []), ({}, [OVERLOAD])],
+)
+def test_a_disturbed_row_counts_only_as_played_alone(lanes, first_try, events):
+    lanes.first_try, lanes.events = {"primary-kill": first_try}, {"primary-kill": events}
+    assert main(["run", *THREE]) == 0
+    _, again = list_runs("primary-kill")
+    assert (again["is_in_lane"], again["copies"]) == (False, 1)
+    assert len(list(Path("store/latest/parts").iterdir())) == len(ROWS)
+    assert any("set-aside/" in note for note in read_results().get("notes", ())) == bool(first_try)
+
+
+def test_a_finding_that_recurs_alone_stands(lanes):
+    lanes.outcomes, lanes.events = {"primary-kill": LOSS}, {"primary-kill": [OVERLOAD]}
+    assert main(["run", *THREE]) == 1
+    assert len(list_runs("primary-kill")) == 2
+
+
+def test_load_after_the_recovery_costs_a_valid_row_no_repetition(lanes):
+    lanes.events = {"primary-kill": [SETTLE, OVERLOAD]}
+    assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (0, 1)
+
+
+def test_a_lane_that_is_killed_loses_neither_its_row_nor_its_copy(lanes):
+    lanes.during = {"primary-kill": lambda: os.kill(os.getpid(), signal.SIGKILL)}
+    assert (main(["run", *THREE]), len(read_results()["assessment"])) == (0, len(ROWS))
+    (orphan,) = read_journal("orphan")
+    assert "primary-kill" in orphan["unfinished"]
+
+
+def test_a_bug_in_a_lane_leaves_its_row_to_the_command(lanes):
+    lanes.during = {"primary-kill": lambda: 1 / 0}
+    assert (main(["run", *THREE]), len(read_results()["assessment"])) == (0, len(ROWS))
+    assert not read_journal("orphan")
+
+
+def refuse_start():
+    raise SetupError("the disk is full")
+
+
+@pytest.mark.parametrize(("change", "why"), [({"start_twin": refuse_start}, "disk is full"), ({"twin_devices": {}}, "loop devices")])
+def test_the_rows_stay_on_the_first_copy_if_another_is_no_equal(lanes, capfd, change, why):
+    vars(lanes).update(change, company=0)
+    lanes.during = {ROWS[1]: lambda: await_condition(lambda: len(read_journal("copy")) == 2 and len(list_copies()) == 1)}
+    assert main(["run", *THREE]) == 0
+    assert [run["copy"] for run in read_journal("run")] == [read_journal("copy")[0]["id"]] * len(ROWS)
+    assert why in capfd.readouterr().err
+
+
+def test_a_copy_that_would_come_too_late_is_not_waited_for(lanes):
+    lanes.start_twin, lanes.company, began = hang, 0, time.monotonic()
+    lanes.during = {ROWS[1]: lambda: await_condition(lambda: len(list_copies()) == 2)}
+    assert main(["run", *THREE]) == 0
+    assert time.monotonic() - began < 50 and not read_journal("orphan")
+
+
+def test_stop_on_anomaly_lets_the_running_rows_end_and_begins_no_other(lanes):
+    lanes.outcomes = {ROWS[2]: LOSS}
+    lanes.during = {ROWS[1]: lambda: await_condition(lambda: len(list_copies()) == 1 and list_runs(ROWS[2]))}
+    assert main(["run", *COPY, *ALONE, "--jobs", "2", "--stop-on-anomaly"]) == 1
+    assert ([row["failure"] for row in read_results()["assessment"]], list(read_omissions())) == (ROWS[:3], ROWS[3:])
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
+def test_the_end_of_the_command_ends_all_lanes_and_their_copies(lanes, number):
+    def run_command():
+        lanes.command = os.getpid()
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        os._exit(main(["run", *THREE]))
+
+    lanes.during = dict.fromkeys(ROWS, hang)
+    command = multiprocessing.get_context("fork").Process(target=run_command)
+    command.start()
+    await_condition(lambda: len(read_journal("run")) == 4)
+    assert len(list_copies()) == 3
+    os.kill(command.pid, number)
+    command.join()
+    await_condition(lambda: not list_copies())
+    assert not read_journal("orphan")
+    if number != signal.SIGKILL:
+        assert (command.exitcode, read_results()["valid"], list(read_omissions())) == (130, "unknown", ROWS[1:])
+
+
+def test_an_error_of_the_command_ends_all_lanes(lanes, monkeypatch):
+    def fail(*_):
+        raise SetupError("the store cannot be written")
+
+    lanes.during = {ROWS[1]: hang}
+    monkeypatch.setattr(side_by_side, "explain_disturbance", fail)
+    assert main(["run", *THREE]) == 2
+    assert not read_journal("orphan")
+
+
+@pytest.mark.parametrize(
+    ("words", "subnet", "why"), [(["--jobs", "1"], False, ""), (["--keep"], False, "--keep"), (["--jobs", "3"], True, "fixes a subnet")]
+)
+def test_what_forces_one_row_at_a_time(lanes, monkeypatch, capfd, words, subnet, why):
+    monkeypatch.setattr(room.RoomMeter, "_count_fitting_copies", lambda _: 3)
+    networks = {"net": {"ipam": {"config": [{"subnet": "10.9.0.0/24"}]}}} if subnet else {}
+    Path("cluster.yaml").write_text(json.dumps({"services": {"etcd": {"networks": networks}}, "networks": networks}))
+    assert main(["run", *COPY, *ALONE, *words]) == 0
+    assert not any(run["is_in_lane"] for run in read_journal("run"))
+    assert why in capfd.readouterr().err
+
+
+@pytest.mark.parametrize("is_measurable", [True, False])
+def test_the_measured_room_counts_only_on_the_machine_of_the_engine(lanes, monkeypatch, is_measurable):
+    monkeypatch.setattr(room.RoomMeter, "_count_fitting_copies", lambda _: 2)
+    monkeypatch.setattr(side_by_side.SideBySide, "_check_calm", lambda _: True)
+    monkeypatch.setattr(copy_series, "is_engine_measurable", lambda: is_measurable)
+    assert main(["run", *COPY, *ALONE]) == 0
+    assert len(read_journal("copy")) == (2 if is_measurable else 1)
+
+
+def test_a_running_project_gets_one_row_at_a_time_on_any_machine(project, monkeypatch):
+    monkeypatch.setattr(room.RoomMeter, "_count_fitting_copies", lambda _: 4)
+    assert main(["run", *RUNNING, *ALONE]) == 0
+    assert test_playing.list_played(project) == ROWS[:-2]
+
+
+@pytest.mark.parametrize("words", [[*RUNNING, "--jobs", "2"], [*COPY, "--jobs", "0"], [*COPY, "--time-limit", "5", "--jobs", "2"]])
+def test_jobs_that_make_no_sense_are_refused_before_any_start(project, words):
+    assert (main(["run", *words]), project.started) == (254, 0)
+
+
+@pytest.mark.parametrize(
+    ("busy", "before_gb", "now_gb", "copies"),
+    [(0.05, 24, 23, 4), (0.25, 24, 23, 3), (0.4, 24, 23, 2), (0.5, 24, 23, 1), (0.05, 8, 4, 1), (0.05, 8, 6, 2), (0.0, 1, 0.1, 1)],
+)
+def test_how_many_copies_fit(busy, before_gb, now_gb, copies):
+    assert room.count_fitting_copies(busy, [64 * GB, before_gb * GB], [63 * GB, now_gb * GB]) == copies
