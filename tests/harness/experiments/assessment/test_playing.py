@@ -24,7 +24,7 @@ from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.verdict import AtEnd, Reason, join_reasons
 from splitbrain.harness.experiments import single_run
-from splitbrain.harness.experiments.assessment import playing, stage
+from splitbrain.harness.experiments.assessment import playing, room, stage
 from splitbrain.harness.run.preparation import facts
 from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.harness.store.results import Results
@@ -92,6 +92,7 @@ def project(tmp_path, monkeypatch):
     monkeypatch.setattr("splitbrain.harness.clusters.docker.cluster.DockerCluster.prepare", lambda *_, **__: None)
     monkeypatch.setattr(run_command, "_write_page", lambda folder: None)
     monkeypatch.setattr(stage, "HEALTH_WAIT_S", 0.0)
+    monkeypatch.setattr(room, "MIN_MEASURED_S", float("inf"))  # one row at a time, however long one takes
     yield project
     assert project.started == project.removed
 
@@ -169,7 +170,7 @@ def test_each_row_has_one_fault_and_a_load_that_counts_losses(project):
     assert faults == [["stop"], ["stop"], ["kill"], ["partition"], ["pause"], ["power"]]
     assert {(setup.plan.workload, setup.plan.load_style) for setup in rows} == {("set", "row")}
     assert (episodes.plan.workload, episodes.plan.load_style) == ("register", "extended")
-    assert 0 < episodes.plan.round_limit < 300
+    assert episodes.plan.round_limit == defaults.ROUND_LIMIT
 
 
 def test_only_the_episodes_are_traced_and_get_a_fresh_copy_if_that_fails(project, monkeypatch):
@@ -506,7 +507,7 @@ def test_a_service_that_the_rows_of_another_have_harmed_gets_a_fresh_copy(projec
 
 def test_the_services_share_the_time_for_episodes(project, with_cache):
     project.cache_survey, project.outcomes = Survey(), {}
-    main(["run", *COPY])
+    main(["run", *COPY, "--nemesis", "assess,default"])  # one of them is a single server
     first, _ = [setup.plan for setup in project.setups if not setup.plan.failure]
     assert first.round_limit <= defaults.ROUND_LIMIT / 2
 
