@@ -14,6 +14,7 @@ from splitbrain.harness.run.planning.setup import Setup, set_up
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.store.assessment import Part
+from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import has_database
 from splitbrain.harness.store.results import Results
 
@@ -22,6 +23,7 @@ HEALTHY_S = 1.0
 HEALTHY_BEFORE_POWER_CUT_S = 2.0  # the disks are synced after the first write, if that comes in this time
 IDLE_LIMIT_S = 1.0  # applies if the cluster turns out to lack the row's fault
 RECOVERY_T = 10.0  # for the backstop of a row, which must not cut a slow system's recovery short
+DISK_FAULTS = frozenset({"power", "disk_full"})
 
 
 def list_row(request: Request, service: str, failure: Failure, decision: Decision) -> Part:
@@ -29,6 +31,8 @@ def list_row(request: Request, service: str, failure: Failure, decision: Decisio
     setup = set_up_row(decision, failure)
     design = setup.design_failure()
     omission = explain_omission(failure, setup) or explain_unwanted(request, failure)
+    if not omission and (lack := _explain_lack_of_disks(design, setup.plan)):
+        return Part(service, failure.name, design.says, not_played=lack, is_missing=request.plan.require_faults)
     return Part(service, failure.name, design.says, not_played=omission or NOT_REACHED, is_missing=not omission)
 
 
@@ -66,6 +70,14 @@ def explain_omission(failure: Failure, setup: Setup) -> str:
     clearance = setup.schedule(setup.nodes).clearance
     refusals = (clearance.explain_refusal(fault) for fault in design.faults)
     return next(filter(None, refusals), "")
+
+
+def _explain_lack_of_disks(design: Design, plan: Plan) -> str:
+    """Return why the copy has no disks that can fail, if the failure needs them; else "". Its run would only find that out again."""
+    disks = plan.copy.disks if plan.copy is not None else {}
+    if disks.get("works", True) or DISK_FAULTS.isdisjoint(design.faults):
+        return ""
+    return f"{disks['why']}; {disks['mend']}"
 
 
 def explain_late_omission(design: Design, results: Results) -> str:

@@ -60,6 +60,16 @@ def test_a_running_project_keeps_the_data_in_its_memory(tmp_path):
         projects.down()
 
 
+@pytest.mark.slow
+def test_rows_side_by_side_keep_their_order_and_leave_nothing(tmp_path):
+    write_compose(tmp_path, {"db": {"image": prepare_image(), "command": IN_MEMORY}})
+    losses = {"primary-stop": True, "primary-kill": True, "primary-isolation": False, "power-cut": True}
+    with assert_nothing_remains():
+        done = run_splitbrain(tmp_path, "run", "--nemesis", ",".join(["assess", *losses]), "--jobs", "3")
+    assert "playing up to 3 rows at once" in done.stderr
+    assert [(row["failure"], row["lost"] > 0) for row in read_rows(tmp_path)] == list(losses.items())
+
+
 def test_ctrl_c_gives_the_rows_so_far(tmp_path):
     write_compose(tmp_path, {"db": {"image": prepare_image(), "command": REDIS, "volumes": ["/data"]}})
     with assert_nothing_remains(), subprocess.Popen([sys.executable, "-m", "splitbrain", "run"], cwd=tmp_path) as process:

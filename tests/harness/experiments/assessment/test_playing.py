@@ -53,6 +53,7 @@ def project(tmp_path, monkeypatch):
     project.survey = project.fresh_survey = HEALTHY
     project.outcomes, project.codes, project.surveys_after, project.setups = {}, {}, {}, []
     project.started = project.removed = 0
+    project.disks = {}
     project.max_starts, project.applicable = 9, set(ROWS)
     Path("cluster.yaml").write_text('{"services": {}, "networks": {}}')
 
@@ -63,7 +64,7 @@ def project(tmp_path, monkeypatch):
             raise SetupError("the disk is full")
         project.started += 1
         project.survey = project.fresh_survey
-        copy = Copy(str(project.started), "sb-1", "cluster.yaml") if plan.compose_files else None
+        copy = Copy(str(project.started), "sb-1", "cluster.yaml", disks=project.disks) if plan.compose_files else None
         try:
             yield replace(plan, copy=copy)
         finally:
@@ -303,6 +304,13 @@ def test_a_fault_that_the_engine_lacks_gives_no_row(project, words, code):
     project.outcomes = {"power-cut": {"valid": "unknown", "coverage": lacking}}
     assert main(["run", *COPY, *ALONE, *words]) == code
     assert read_omissions() == {"power-cut": "no loop device"}
+
+
+@pytest.mark.parametrize(("words", "code"), [([], 0), (["--require-faults"], 2)])
+def test_a_copy_without_disks_spends_no_run_on_a_power_cut(project, words, code):
+    project.disks = {"works": False, "why": "no loop device", "mend": "load the module"}
+    assert main(["run", *COPY, *ALONE, *words]) == code
+    assert (list_played(project), read_omissions()) == (ROWS[:-1], {"power-cut": "no loop device; load the module"})
 
 
 @pytest.mark.parametrize(("words", "code"), [([], 0), (["--max-loss", "1s"], 1), (["redis", *ALONE], 1), (["--service", "cache,etcd"], 1)])
