@@ -153,9 +153,11 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     deciding_checkers = {job.name: checkers[job.name] for job in jobs[False]}
     verdicts = accept_losses(case, request, deciding_checkers, verdicts)
     if context.is_run:
+        from splitbrain.harness.check.losses.erased_loss import judge_erased_loss
         from splitbrain.harness.check.losses.unpromised_loss import excuse_power_loss
 
         verdicts = excuse_power_loss(case, request, deciding_checkers, verdicts)
+        verdicts = judge_erased_loss(case, request, deciding_checkers, verdicts)
     verdicts = discard_if_tracer_lost(verdicts, context.events)
     verdicts = discard_if_tracing_harmed(verdicts, context)
     verdicts = withdraw_after_discard(verdicts, history, context.events)
@@ -251,6 +253,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     from splitbrain.harness.check.explanations.unreached import list_unreached
     from splitbrain.harness.check.known.known_findings import match_known_finding, summarize_settings
     from splitbrain.harness.check.remedies.fixes import list_standing_risks, select_fixes
+    from splitbrain.harness.check.remedies.volumes import add_volume_fixes
     from splitbrain.harness.store.plan import read_plan
 
     context, folder = case.context, Path(case.path)
@@ -301,6 +304,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
         explain_application(case.history, context.events, results)
     with _note_if_fails("the search for a fix", results.incomplete):
         results.fixes = select_fixes(case, results)
+        add_volume_fixes(context.events, results)
         results.fixes += select_address_fixes(context.events, results.broken, has_other_fix=bool(results.fixes))
     with _note_if_fails("the summary of the anomalies", results.incomplete):
         explain_row_anomalies(results)

@@ -16,8 +16,8 @@ Mechanism = Literal[
 class Change(msgspec.Struct, frozen=True, omit_defaults=True):
     """How a Compose override makes a fix.
 
-    program   what it configures: "redis", "postgres", "patroni", "mysql" (also for MariaDB), "nats", "kafka" or "pg_basebackup"
-    settings  each as NAME=VALUE
+    program   what it configures: "redis", "postgres", "patroni", "mysql" (also for MariaDB), "nats", "kafka", "pg_basebackup" or "volume"
+    settings  each as NAME=VALUE; for "volume", each is a mount point
     caution   what needs care when it is applied to existing data, in one sentence without a period
     obstacle  why no override can make it safely, as a clause
     """

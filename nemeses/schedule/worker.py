@@ -69,6 +69,9 @@ class NemesisWorker:
 
     def count_extra_seconds(self, op: Op) -> float:
         """Return how much longer than `limit_s` this operation may take."""
+        if op.f == "heal":
+            healed = self.active_faults.get(op.value["of"])
+            return 0.0 if healed is None else scale_limit(healed.extra_heal_s)
         fault = self.clearance.permitted.get(op.f)
         return 0.0 if fault is None else scale_limit(fault.count_extra_seconds(op.value["params"], self.view))
 

@@ -213,6 +213,11 @@ class DescribedSystem(FileTarget):
         if rehearsal.warning:
             print_notices([f"warning: {self.path.name}: {rehearsal.warning}"])
 
+    async def set_up_again(self, site: Site) -> None:
+        """Run only `setup`. A whole rehearsal would end with `cleanup`, and forget the keys of the load."""
+        limit_s = float(self.opt["ready_timeout"]) * 2 / 3  # as in `set_up`; the servers may still be starting
+        await Rehearsal(self._items, self._list_accesses(site), limit_s, limit_s).repeat_set_up()
+
     async def tidy(self, site: Site, prefix: str) -> int:
         """Run `cleanup`, at the end of a run or for `splitbrain heal`."""
         log = self._runner.key_log or self._adopt_run(prefix.removesuffix("-"))

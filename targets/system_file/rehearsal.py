@@ -85,6 +85,12 @@ class Rehearsal:
             await self._check_writes()
         self._items.keys.stored.clear()  # the final reads do not ask for these keys
 
+    async def repeat_set_up(self) -> None:
+        """Run `setup` on a system that has lost all its data, and with it the sessions. Raise UsageError if a step fails."""
+        for client in self._clients:
+            self._runner.sessions.discard(client.access, time.monotonic())
+        await self._set_up()
+
     async def abandon(self) -> str:
         """Remove what a failed rehearsal has written. Return what may be left, or ""."""
         if not self._has_data:

@@ -24,6 +24,7 @@ from splitbrain.harness.core.util import clock
 from splitbrain.harness.store.logs import SERVICE_LOG
 from testkit.simulation.addresses import SimulatedMover, get_address
 from testkit.simulation.faults import SimulatedFaults
+from testkit.simulation.recreation import SimulatedRecreator
 from testkit.simulation.servers import DOWN, Server
 from testkit.simulation.stores import STUCK_LINE, Store
 from testkit.simulation.target import CONTROLLER_PROGRAM, PROGRAM
@@ -89,6 +90,7 @@ class SimulatedCluster(ClusterDefaults):
         self.world.begin_run()
         self.plane = SimulatedFaults(self.world)
         self.mover = SimulatedMover(self.world)
+        self.recreator = SimulatedRecreator(self.world, self.plane, spec.emit)
         project = Project(self.world)
         self.nodes, self.apart = assign_instances(spec.target, project.nodes, project.seen)
         self._tasks: list[asyncio.Task[None]] = []

@@ -11,7 +11,7 @@ from testkit.simulation.servers import CUT, DOWN, PAUSED, Effect, Server
 from testkit.simulation.world import World
 
 MECHANISM = "simulated"
-EFFECTS = ("address", "links", "clients", "process", "pause", "disk:power")
+EFFECTS = ("address", "links", "clients", "process", "pause", "disk:power", "recreation")
 
 
 class SimulatedFaults:

@@ -62,6 +62,10 @@ class Shard:
             write.was_unsynced = True
         self._replace_log(server, server.log[: server.synced], frozenset({fault}))
 
+    def erase(self, server: Server, fault: str) -> None:
+        """Drop all writes of a server."""
+        self._replace_log(server, [], frozenset({fault}))
+
     def replace_primary(self, faults: Iterable[str]) -> None:
         """Appoint a follower, without a vote and without regard to the primary."""
         awake = [server for server in self.servers if self._conditions.is_awake(server) and not server.leads]

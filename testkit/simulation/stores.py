@@ -31,6 +31,8 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     rejoins        a follower serves again after a restart; otherwise it only repeats STUCK_LINE
     keeps_log      a primary keeps its log for a follower that is down
     resyncs        a follower whose log the primary has recycled gets a snapshot; otherwise it only repeats STUCK_LINE
+    mounts_data    a named volume holds each server's data; otherwise it is one folder too high, so `down` erases the data
+    is_throwaway   its project has neither volumes nor restart policies
 
     names_shards   its target tells the run which nodes form a shard
     misses_first_poll  the last shard does not answer the first poll for the primaries
@@ -52,6 +54,8 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     rejoins: bool = True
     keeps_log: bool = True
     resyncs: bool = True
+    mounts_data: bool = True
+    is_throwaway: bool = False
 
     names_shards: bool = True
     misses_first_poll: bool = False

@@ -35,6 +35,7 @@ SKIP_REASONS = {
 }
 SKIP_REASONS["io_error"] = "traced"  # test_points_clusters.py injects it
 SKIP_REASONS["delete"] = "Kubernetes"
+SKIP_REASONS["compose_down"] = "copy"
 PARAM_OVERRIDES = {"chunks": {"chunk_kib": 1}, "command": {"run": "true"}}  # defaults otherwise; the node's files are small
 TALK = f"import socket, sys\ns = socket.create_connection(('{NET}2', 9100))\nprint('on', flush=True)\nsys.stdin.read()"
 

@@ -20,6 +20,7 @@ HARNESSES, FAULTS_EACH = 3, 15
 KILLED_TURNS = (4, 10)
 DAMAGING_FAULTS = {"bit_flip", "truncate", "chunks"}  # permanent damage, so used only on the node whose files are not needed
 REFUSED_FAULTS = {"power", "disk_full", "disk_eio", "io_error", "upgrade", "membership", "delete"}  # refused on containers; chosen rarely
+REFUSED_FAULTS |= {"compose_down"}
 REDIS = "redis-server --protected-mode no --repl-timeout 15 --repl-ping-replica-period 5"
 COMPOSE = f"""version: "2.4"
 services:

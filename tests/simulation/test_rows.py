@@ -18,11 +18,13 @@ UNRESOLVING = Store(follows_names=False)
 FORGETFUL = Store(keeps_log=False, resyncs=False)
 SINGLE = Store(nodes=1, syncs=False)
 SHARDED = Store(shards=2, waits_for_replicas=False)
+MISPLACED_VOLUME = Store(mounts_data=False)
 NEMESES = {
     FORGETFUL: "assess,replica-absence",
+    MISPLACED_VOLUME: "assess,recreate",
     CARELESS: "assess,default",
     UNRESOLVING: "assess,new-address",
-    STUCK_STANDBY: "assess,-kill,-partition,-pause,-power,-replica-absence",  # each row that restarts a follower would wait for it
+    STUCK_STANDBY: "assess,replica-restart,primary-stop",  # each row that restarts a follower would wait for it
 }
 
 FAILING = {
@@ -35,6 +37,7 @@ FAILING = {
     "controller-kill": CARELESS,
     "replica-absence": FORGETFUL,
     "power-cut": CARELESS,
+    "recreate": MISPLACED_VOLUME,
 }
 
 

@@ -13,6 +13,7 @@ PARTICIPLES = {
     "clock": "on a skewed clock",
     "corrupt": "hit by packet corruption",
     "delay": "on slow links",
+    "compose_down": "taken down by Compose",
     "delete": "deleted",
     "disk_eio": "on a failing disk",
     "disk_full": "out of disk space",

@@ -98,6 +98,7 @@ TARGET_DEPENDENT_EFFECTS: Mapping[str, str] = {  # these depend on the target, n
     "address": "only in a copy of a Compose project, on Docker; a run shows whether it works",
     "membership": "only for targets with membership changes (such as etcd); a run shows whether it works",
     "log_recycling": "only for targets that can recycle their log (PostgreSQL, Redis); a run shows whether it works",
+    "recreation": "only on a copy of a Compose project: --compose FILE",
     "version": "only for targets with several versions (such as etcd); a run shows whether it works",
 }
 

@@ -11,6 +11,7 @@ from typing import Any, cast
 from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker.copies.editor import CopyEditor
 from splitbrain.harness.clusters.docker.copies.mover import CopyMover
+from splitbrain.harness.clusters.docker.copies.recreator import CopyRecreator
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.exit_reports import ExitReports
 from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit, inspect_exit
@@ -49,6 +50,10 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
         if self.spec.attach.copy is not None:
             self.editor = self._copy_editor = CopyEditor(engine, self.spec.attach.copy, cluster, self._containers, self._roster)
             self.mover = self._copy_mover = CopyMover(engine, cluster, self._containers)
+            self.recreator = CopyRecreator(engine, self.spec.attach.copy, cluster, self._containers, self._leave_down)
+
+    def _leave_down(self, node: str) -> None:
+        self.finished |= {node}  # so that no heal starts it
 
     def follow_changes(self, basis: Basis) -> contextlib.AbstractAsyncContextManager[None]:
         """Return a context at whose end the nodes are compared with the attached containers."""

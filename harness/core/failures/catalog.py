@@ -138,6 +138,19 @@ FAILURES = (
         loses_by=("crash", "power-cut"),
         loses_unreplaced_by=(),
     ),
+    Failure(
+        name="recreate",
+        says="it is taken down and up",
+        manual="`docker compose down`, and then `up`. Only named volumes and bind mounts keep their data.",
+        steps=lambda layout: [{"fault": "compose_down", "target": "all", "for": RESTART_S}],
+        needs=(),
+        copy_only="it removes all containers, so it needs a copy: --compose FILE",
+        must_be_named=False,
+        spoils_copy=True,
+        expects=Expectation.RETURN,
+        loses_by=(),
+        loses_unreplaced_by=(),
+    ),
 )
 
 

@@ -25,6 +25,7 @@ from splitbrain.harness.core.protocols.entry_point import EntryPoint
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism, Pair
 from splitbrain.harness.core.protocols.node_changes import Basis, NodeEditor
 from splitbrain.harness.core.protocols.optional import Defaults
+from splitbrain.harness.core.protocols.recreation import Recreator
 from splitbrain.harness.core.protocols.target import Node, Target
 
 Emit = Callable[[str, Mapping[str, Any]], None]  # (kind of event, its fields): appends it to events.jsonl with the time
@@ -190,6 +191,7 @@ class ClusterDefaults(Defaults, Protocol):
     entry_point: EntryPoint | None = None  # what `ClusterSpec.via` names
     command_variables: Mapping[str, str] = EMPTY_ENV  # what a user's command on the controller needs to address this cluster
     former_nodes: Sequence[Node] = ()  # those that were removed during the run, and so are no longer in `nodes`
+    recreator: Recreator | None = None  # only a disposable copy has one
     editor: NodeEditor | None = None  # only a disposable copy has one
     mover: AddressMover | None = None  # likewise
     is_hurried: bool = False  # set by an interrupted run on a copy: `down` then waits for nothing to recover

@@ -149,6 +149,7 @@ class FaultDefaults(Defaults, Protocol):
     of_clients: ClassVar[bool] = False
     sides: ClassVar[Sequence[str]] = ()
     fails: ClassVar[Sequence[str]] = ()
+    extra_heal_s: ClassVar[float] = 0.0
 
     def needs(self, params: Mapping[str, Any]) -> Sequence[str]:
         return ()
@@ -193,6 +194,7 @@ class Fault(FaultDefaults, Protocol):
     of_clients        True if its parameter `pairs` may name clients
     sides             the values of its parameter `shape` that select the nodes themselves
     fails             if it makes a system call fail: the calls before which it can be injected
+    extra_heal_s      how much longer than the usual minute `heal` may take
     needs(params)     the effects that it needs besides `effect`
     nonsense(params)  why these values, each of them valid, cannot be combined
     in_turn(params)   for a fault that restarts nodes within its own operation: whether they go down one after the other

@@ -8,9 +8,16 @@ from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED
 from splitbrain.harness.check.assessment import lacks_only_time
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
+from splitbrain.harness.core.fault_costs import LOSS_OCCASION
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.verdict import CUT_SHORT
-from splitbrain.harness.report.assessment.rows import describe_service, explain_unpromised_loss, get_assessed, waits_for_node
+from splitbrain.harness.report.assessment.rows import (
+    describe_service,
+    explain_unpromised_loss,
+    find_checker_fact,
+    get_assessed,
+    waits_for_node,
+)
 from splitbrain.harness.report.violations import has_lost_only_unacknowledged
 from splitbrain.harness.store.accepted_rows import LOST_WRITE, OUTAGE_TYPES
 from splitbrain.harness.store.assessed_rows import AssessedRow
@@ -66,12 +73,14 @@ def _list_costs(results: Results, service: AssessedService) -> Iterator[str]:
 
 
 def _describe_unpromised(results: Results, service: AssessedService) -> str:
-    """Return the end of a service's clause if it has a loss that its manual allows; else ""."""
+    """Return the end of a service's clause if it has losses that its manual or its project allows; else ""."""
+    clauses = []
     for row in (*results.assessment, *get_assessed(results).episodes):
         if row.service == service.name and row.lost and (why := explain_unpromised_loss(results.parts[row.part])):
-            occasion = "all replicas lose power" if service.nodes > 1 else "it loses power"
-            return f"; it loses writes when {occasion} ({why})"
-    return ""
+            power_cut = "all replicas lose power" if service.nodes > 1 else "it loses power"
+            occasion = find_checker_fact(results.parts[row.part], LOSS_OCCASION) or power_cut
+            clauses.append(f"; it loses writes when {occasion} ({why})")
+    return "".join(dict.fromkeys(clauses))
 
 
 def _describe_outcome(results: Results, service: AssessedService) -> str:

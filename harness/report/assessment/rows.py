@@ -251,8 +251,13 @@ def _format_recovery(row: AssessedRow, own: Results) -> str:
 
 def explain_unpromised_loss(own: Results) -> str:
     """Return why the system's manual allows what a part has lost, or "" if it has no such loss."""
-    reasons = ((checker.get("facts") or {}).get(LOSS_UNPROMISED) for checker in own.checkers.values())
-    return next(filter(None, reasons), "")
+    return find_checker_fact(own, LOSS_UNPROMISED)
+
+
+def find_checker_fact(own: Results, name: str) -> str:
+    """Return the text that one of a part's checkers has under this name, or ""."""
+    texts = ((checker.get("facts") or {}).get(name) for checker in own.checkers.values())
+    return next(filter(None, texts), "")
 
 
 def format_row_verdict(row: AssessedRow, own: Results) -> str:

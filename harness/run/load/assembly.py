@@ -25,10 +25,11 @@ from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.progress.early_end import EarlyEnd
 from splitbrain.harness.run.progress.live import LiveView
-from splitbrain.harness.run.recovery.client_recovery import ClientRecovery
+from splitbrain.harness.run.recovery.client_recovery import ClientRecovery, OpenOnly, probe_route
 from splitbrain.harness.run.recovery.final_phase import FinalPhase
 from splitbrain.harness.run.recovery.heal_worker import Recover
 from splitbrain.harness.run.recovery.moved_nodes import MovedNodes
+from splitbrain.harness.run.recovery.second_set_up import SecondSetUp
 from splitbrain.harness.run.recovery.settling import Settling
 from splitbrain.harness.run.workers.attached_load import FailureWatch
 from splitbrain.harness.store.events import EventLog
@@ -114,6 +115,7 @@ def assemble_load(inputs: LoadInputs) -> LoadParts:
     node_changes = NodeChanges(running, events, final, None if plan.via or application else clients)
     events.listeners.insert(0, node_changes.follower.on_event)  # first, so that the live view knows the name of a new node
     events.listeners.extend([load_stop.on_event, system.rejoins.on_event, system.health.on_event])
+    _set_up_after_recreation(inputs, loaded, clients)
     pool = WritePool(sparse_prefix, setup.load_target.passive_reads)
     return LoadParts(
         plane=plane,
@@ -135,3 +137,16 @@ def assemble_load(inputs: LoadInputs) -> LoadParts:
         read_back=ReadBack(),
         failures=FailureWatch(read_only) if plan.attach else None,
     )
+
+
+def _set_up_after_recreation(inputs: LoadInputs, loaded: Running, clients: Clients) -> None:
+    recreator = inputs.running.cluster.recreator
+    if recreator is None:
+        return
+
+    async def open_client() -> str:
+        return await probe_route(clients.make_sampling_workers(OpenOnly(inputs.workload.context)))
+
+    second_set_up = SecondSetUp(inputs.setup.plan, inputs.running, loaded, inputs.events, inputs.folder, open_client)
+    recreator.after_up = second_set_up.run
+    inputs.events.listeners.append(second_set_up.on_event)

@@ -35,6 +35,7 @@ class Service:
     changed  the keys of the override, except mounts
     files    path in the container -> the content of a new file
     binds    path in the container -> a file of the user's
+    volumes  path in the container -> the key of a new named volume
     """
 
     name: str
@@ -44,6 +45,7 @@ class Service:
     changed: dict[str, Any] = field(default_factory=dict)
     files: dict[str, str] = field(default_factory=dict)
     binds: dict[str, str] = field(default_factory=dict)
+    volumes: dict[str, str] = field(default_factory=dict)
 
     def get_command(self, key: str) -> Command:
         """Return the effective "entrypoint" or "command"."""

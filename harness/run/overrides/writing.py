@@ -29,6 +29,7 @@ from splitbrain.harness.run.overrides.kafka import set_in_kafka
 from splitbrain.harness.run.overrides.nats import set_in_jetstream
 from splitbrain.harness.run.overrides.patroni import set_in_patroni
 from splitbrain.harness.run.overrides.services import Service, Unwritable, name_file, read_document, read_service
+from splitbrain.harness.run.overrides.volumes import mount_volumes
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import Plan
@@ -158,6 +159,8 @@ def _configure(service: Service, program: str, settings: Sequence[str]) -> None:
         set_in_jetstream(service, settings)
     elif program == "pg_basebackup":
         guard_base_backup(service)
+    elif program == "volume":
+        mount_volumes(service, settings)
     else:
         set_by_flags(service, program, settings)
 
@@ -171,6 +174,8 @@ def _store(folder: Path, services: Sequence[Service], override: Override) -> Ove
         if version := read_document(Path(services[0].source.files[0])).get("version"):  # Compose 1 wants the same in all files
             document["version"] = version
         document["services"] = {service.name: _store_service(folder, service) for service in services}
+        if volumes := [key for service in services for key in service.volumes.values()]:
+            document["volumes"] = {key: {} for key in volumes}
         replace_file(
             folder / OVERRIDE_FILE, header + yaml.dump(document, Dumper=_Dumper, sort_keys=False, width=math.inf, allow_unicode=True)
         )
@@ -187,10 +192,11 @@ def _store_service(folder: Path, service: Service) -> dict[str, Any]:
         replace_file(file, content)
         file.chmod(0o644)  # the server runs as another user
         binds[target] = str(file)
-    mounts = [
+    mounts: list[dict[str, Any]] = [
         {"type": "bind", "source": _format_source(path, service.source), "target": escape_dollars(target), "read_only": True}
         for target, path in binds.items()
     ]
+    mounts += [{"type": "volume", "source": key, "target": escape_dollars(target)} for target, key in service.volumes.items()]
     return service.changed | {"volumes": mounts} if mounts else service.changed
 
 

@@ -378,7 +378,7 @@ def _check_schedule(setup: Setup, driver: Any) -> frozenset[str]:
 
 def _check_traced_copy(plan: Plan, driver: Any) -> None:
     """Raise UsageError if a copy cannot be traced in this run."""
-    if driver.effects & {"version", "membership"}:
+    if driver.effects & {"version", "membership", "recreation"}:
         raise UsageError("a copy's nodes cannot be replaced while their system calls are traced", way_out="make two runs")
     # Tracing begins with a restart of all servers.
     if why := plan.admission.unsuitable.get("kill"):

@@ -15,7 +15,7 @@ from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.store.events import EventLog
 
 # No borrowed system has these.
-EFFECTS_NEEDING_OWN_NODES = (EFFECTS_NEEDING_VOLUME - {"disk:slow"}) | {"version", "membership", "address", "log_recycling"}
+EFFECTS_NEEDING_OWN_NODES = (EFFECTS_NEEDING_VOLUME - {"disk:slow"}) | {"version", "membership", "address", "log_recycling", "recreation"}
 
 
 def confirm_named_faults(setup: Setup, confirmed: bool) -> Setup:

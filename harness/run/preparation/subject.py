@@ -16,9 +16,18 @@ def record_subject(decision: Decision, application: str, events: EventLog) -> No
         return
     name = name_system(system)
     with_data = sorted({row.service for row in system.nodes if not row.stores_nothing and (row.serves or row.data_folders)})
-    events.emit("subject", {"says": f"{application} on {name}" if application else name, "with_data": with_data})
+    says = f"{application} on {name}" if application else name
+    events.emit("subject", {"says": says, "with_data": with_data, "data_folders": _list_data_folders(system), "cache": system.cache})
     if system.absent_members:
         events.emit("warning", {"says": describe_absent_members(system)})
+
+
+def _list_data_folders(system: SystemReport) -> dict[str, list[str]]:
+    """Return service -> the folders in which its nodes keep their data."""
+    folders: dict[str, set[str]] = {}
+    for row in system.nodes:
+        folders.setdefault(row.service, set()).update(row.data_folders)
+    return {service: sorted(own) for service, own in folders.items()}
 
 
 def name_system(system: SystemReport) -> str:

@@ -22,6 +22,7 @@ UNSURVIVABLE_FAULTS = {
     "address_change",
     "bit_flip",
     "chunks",
+    "compose_down",
     "truncate",
     "upgrade",
     "membership",

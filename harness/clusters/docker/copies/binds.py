@@ -17,6 +17,7 @@ from splitbrain.harness.clusters.docker.copies.host_files import FILE, MISSING, 
 
 Survey = Callable[[Mapping[str, bool]], dict[str, PathFacts]]  # as `host_files.survey_paths`, but on the Engine's host
 STAGE = "/splitbrain-stage"
+BIND_KEY_PREFIX = "sb-bind"  # of a volume that stands in for a bind mount
 HARMLESS_DEVICES = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom")
 KERNEL_FOLDERS = ("/dev", "/proc", "/sys")
 ENGINE_PATHS = ("/run/docker.sock", "/var/run/docker.sock", "/var/lib/docker")
@@ -109,7 +110,7 @@ class BindMounts:
             bind.mount["source"] = STAGE + escape_dollars(bind.path)
 
     def _replace_by_volume(self, blueprint: Blueprint, root: str, binds: list[Bind], index: int) -> None:
-        key = f"sb-bind{index}-{re.sub(r'[^A-Za-z0-9_.-]', '_', posixpath.basename(root))}"
+        key = f"{BIND_KEY_PREFIX}{index}-{re.sub(r'[^A-Za-z0-9_.-]', '_', posixpath.basename(root))}"
         blueprint.model["volumes"][key] = {"name": f"{blueprint.project}_{key}", "labels": blueprint.make_labels("volume")}
         if self._facts[root].kind != MISSING:
             blueprint.seeds[key] = root

@@ -6,7 +6,8 @@ A Compose file cannot give an anonymous volume a device, and a name would make a
 anonymous volumes on to its replacement. So each replica gets a placeholder: a container that has the disks, and that `up` replaces.
 
 The report (`Copy.disks`) is {"works": True, "owner": the copy's id, "devices": {volume: device}} or {"works": False, "why", "mend"}.
-Both have "added": {service: {mount point: data folders}}, for the volumes that the original lacks.
+Both have "added": {service: {mount point: data folders}}, for the volumes that the original lacks, and "backings": {service: {mount point:
+what backs it in the original}}.
 """
 
 from __future__ import annotations
@@ -20,12 +21,14 @@ from typing import Any, NamedTuple
 
 from docker.types import Mount
 
+from splitbrain.harness.clusters.docker.copies.backings import list_backings
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
 from splitbrain.harness.clusters.docker.copies.disks_folders import add_data_volumes, get_target
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.folders import NON_DATA_PATH
 from splitbrain.harness.clusters.docker.volumes import create_device_volume, create_disks
 from splitbrain.harness.core.protocols.copies import DiskRequest
+from splitbrain.harness.core.protocols.recreation import Backing
 
 COMPOSE_LABEL = "com.docker.compose"
 PLACEHOLDER_HASH = "placeholder"  # it differs from that of any service, so Compose replaces the container
@@ -51,15 +54,17 @@ class Volume(NamedTuple):
 
 def provide_disks(engine: Engine, blueprint: Blueprint, is_legacy: bool, request: DiskRequest) -> dict[str, Any]:
     """Create the copy's disks and their volumes, and return the report."""
-    added = {}
+    added, backings = {}, {}
     with engine.translate_errors("creating the copy's disks"):
         for name, service in blueprint.model["services"].items():
             image = engine.api.inspect_image(service["image"])
             data = request.folders if any(fnmatchcase(name, pattern) for pattern in request.services or ["*"]) else ()
+            backings[name] = list_backings(blueprint.model, name, image.get("Config") or {})
             added[name] = add_data_volumes(engine, blueprint, name, image.get("Config") or {}, data, request.found.get(name, ()))
+            backings[name] |= dict.fromkeys(added[name], Backing.LAYER)
             if is_legacy and "ContainerConfig" not in image:  # Compose 1 fails to replace a container then, as on Engine 26 and later
                 _name_anonymous_volumes(blueprint, name)
-        return _put_volumes_on_disks(engine, blueprint, is_legacy, request) | {"added": added}
+        return _put_volumes_on_disks(engine, blueprint, is_legacy, request) | {"added": added, "backings": backings}
 
 
 def can_have_more_disks(report: Mapping[str, Any]) -> bool:

@@ -137,10 +137,14 @@ def _join_command(service: Mapping[str, Any], image: Mapping[str, Any]) -> str:
     return " ".join(part if isinstance(part, str) else " ".join(map(str, part)) for part in parts if part)
 
 
-def _list_mount_points(service: Mapping[str, Any]) -> list[str]:
+def list_tmpfs_points(service: Mapping[str, Any]) -> list[str]:
+    """Return the paths under a service's key `tmpfs`."""
     tmpfs = service.get("tmpfs") or []
-    in_memory = [posixpath.normpath(entry.partition(":")[0]) for entry in ([tmpfs] if isinstance(tmpfs, str) else tmpfs)]
-    return [*map(get_target, service.get("volumes", ())), *in_memory]
+    return [posixpath.normpath(entry.partition(":")[0]) for entry in ([tmpfs] if isinstance(tmpfs, str) else tmpfs)]
+
+
+def _list_mount_points(service: Mapping[str, Any]) -> list[str]:
+    return [*map(get_target, service.get("volumes", ())), *list_tmpfs_points(service)]
 
 
 def _add_volume(service: dict[str, Any], path: str) -> None:

@@ -18,7 +18,6 @@ from typing import NamedTuple
 import msgspec
 from docker.errors import APIError
 
-from splitbrain.harness.clusters.commands import run_local_command
 from splitbrain.harness.clusters.docker.attach import PROJECT
 from splitbrain.harness.clusters.docker.copies.advertised import list_advertised
 from splitbrain.harness.clusters.docker.copies.binds import list_binds
@@ -36,6 +35,7 @@ from splitbrain.harness.clusters.docker.copies.original import survey_original
 from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
+from splitbrain.harness.clusters.docker.copies.set_up_command import run_set_up
 from splitbrain.harness.clusters.docker.copies.starting import start_services
 from splitbrain.harness.clusters.docker.copies.ulimits import lower_open_file_limits
 from splitbrain.harness.clusters.docker.copies.user_commands import Original, refuse_commands_on_original
@@ -183,10 +183,7 @@ def _start_copy(
     register_copy_secrets(engine, copy)
     if set_up:
         say("running the set-up command")
-        completed = run_local_command(["/bin/sh", "-c", set_up], copy.environment, limit_s or READY_TIMEOUT_S, threading.Event())
-        if completed.code:
-            problem = f"the set-up command failed: {quote_last_words(completed)}"
-            raise SetupError(problem, way_out="it has no terminal, so `exec` needs -T; --keep keeps the copy, to try it by hand")
+        run_set_up(copy, set_up, limit_s or READY_TIMEOUT_S, threading.Event())
         readiness.wait()
     return list(readiness.notes.values())
 

@@ -18,6 +18,7 @@ UNSUPPORTED_EFFECTS = {
     "clock:real": "it would set the clock of the Kubernetes node, which all its pods share; remove real = true",
     "log_recycling": "it could cost a replica its log for good",
     "address": "Kubernetes chooses the addresses of pods; `delete` usually gives a new one",
+    "recreation": "it takes a Compose project down, and pods have none",
     "version": "it would change the workload's image, and the user's workloads stay as they are",
     "membership": "it would change the workload's members, and the user's workloads stay as they are",
 }

@@ -29,7 +29,7 @@ def test_a_replica_that_stays_broken_hides_no_row(tmp_path):
     one = {"image": image, "environment": {"POSTGRES_HOST_AUTH_METHOD": "trust\nhost replication all all trust"}}
     write_compose(tmp_path, {"one": one, "two": {"image": image, "user": "postgres", "entrypoint": ["sh", "-c", FIRST_START_ONLY]}})
     with assert_nothing_remains():
-        done = run_splitbrain(tmp_path, "run", "--nemesis", "assess,-kill,-partition,-pause,-power")
+        done = run_splitbrain(tmp_path, "run", "--nemesis", "assess,replica-restart,primary-stop")
     assert done.returncode == 1
     assert [(row["valid"], row["not_recovered"]) for row in read_rows(tmp_path)] == [(False, ["two"]), (True, [])]
     assert "is not empty" in " ".join(done.stdout.split())
@@ -39,7 +39,7 @@ def test_the_loss_of_a_cache_is_shown_and_fails_nothing(tmp_path):
     image = prepare_image()
     services = {"db": {"image": image, "command": REDIS, "volumes": ["/data"]}, "cache": {"image": image, "command": IN_MEMORY}}
     write_compose(tmp_path, services)
-    done = run_splitbrain(tmp_path, "run", "--nemesis", "assess,-stop,-clients,-kill", "--junit", "rows.xml")
+    done = run_splitbrain(tmp_path, "run", "--nemesis", "assess,power-cut", "--junit", "rows.xml")
     assert done.returncode == 0
     assert [(row["service"], row["valid"], row["lost"] > 0) for row in read_rows(tmp_path)] == [("db", True, False), ("cache", True, True)]
     assert sum(case.find("skipped") is None for case in ElementTree.parse(tmp_path / "rows.xml").iter("testcase")) == 2
@@ -84,7 +84,7 @@ def test_ctrl_c_gives_the_rows_so_far(tmp_path):
 
 
 def test_a_row_goes_through_a_proxy(tmp_path):
-    done = run_splitbrain(tmp_path, "run", "--compose", PATRONI, "--via", "haproxy", "--nemesis", "assess,-kill,-partition,-pause,-power")
+    done = run_splitbrain(tmp_path, "run", "--compose", PATRONI, "--via", "haproxy", "--nemesis", "assess,replica-restart,primary-stop")
     restart, stop = read_rows(tmp_path)
     assert "haproxy" in (tmp_path / "store/latest" / stop["part"] / "plan.toml").read_text()
     assert (restart["lost"], stop["lost"]) == (0, 0)

@@ -1,0 +1,113 @@
+"""Works out from a run's events which data `down` and `up` have erased. The run and its check both rely on this."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import PurePosixPath
+from typing import Any, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, Backing, ProjectStorage, ServiceStorage
+from splitbrain.harness.core.util.node_labels import find_nodes_event
+from splitbrain.harness.core.verdict import AtEnd
+
+Events = Sequence[Mapping[str, Any]]
+
+
+class Place(NamedTuple):
+    """A data folder, and the mount that holds it. `point` is "" if there is none."""
+
+    folder: str
+    point: str
+    backing: Backing
+
+
+class Erasure(NamedTuple):
+    """What `down` has done to a project.
+
+    services  all of the project's, each with the data folders that its server names, if it does
+    system    those of the tested system that have data, including helpers such as ZooKeeper
+    holders   those of them that have the clients' writes
+    is_in_memory  the system is set to store nothing
+    """
+
+    services: Mapping[str, ServiceStorage]
+    system: Sequence[str]
+    holders: Sequence[str]
+    is_in_memory: bool = False
+
+    def list_erased(self, service: str) -> list[Place]:
+        """Return the service's data folders that did not survive."""
+        return [place for place in _list_places(self.services[service]) if not place.backing.is_lasting]
+
+    @property
+    def has_hit_holders(self) -> bool:
+        """Whether some node has lost data that clients wrote."""
+        return self.is_total or any(map(self.list_erased, self.holders))
+
+    @property
+    def is_total(self) -> bool:
+        """Whether no node has kept anything that clients wrote."""
+        return bool(self.holders) and all(_is_emptied(self.services[service]) for service in self.holders)
+
+    @property
+    def is_throwaway(self) -> bool:
+        """Whether nothing in the project asks for it to last: no restart policy, and no named volume or bind mount for any data."""
+        return not any(storage.has_restart_policy or _has_lasting_data_mount(storage) for storage in self.services.values())
+
+
+def read_erasure(events: Events) -> Erasure | None:
+    """Return what the run's first `down` has done, or None if it had none."""
+    down = next((event for event in events if event["event"] == PROJECT_DOWN), None)
+    if down is None:
+        return None
+    services = msgspec.convert(down, ProjectStorage).services
+    subject: Mapping[str, Any] = next((event for event in events if event["event"] == "subject"), {})
+    for name, folders in subject.get("data_folders", {}).items():
+        if name in services and folders:
+            services[name].data_folders = list(folders)
+    nodes = find_nodes_event(events)
+    serving = {nodes["roles"][node] for node in nodes.get("serving", ())}
+    system = sorted(services.keys() & set(subject.get("with_data", serving)))
+    # A node without a known folder may be a router, whose data is on nodes that serve no clients.
+    with_folders = [name for name in system if services[name].data_folders] or system
+    holders = [name for name in with_folders if name in serving] or with_folders
+    return Erasure(services, system, holders, bool(subject.get("cache")))
+
+
+def explains_loss(erasure: Erasure, accounts: Sequence[AtEnd]) -> bool:
+    """Return whether these writes were lost with an erased folder. If other nodes kept theirs, only a loss of the oldest shows that."""
+    if not erasure.has_hit_holders or not any(counts.on_no_node or counts.on_some_nodes for counts in accounts):
+        return False
+    has_lost_oldest = any(burst.is_initial for counts in accounts for loss in counts.lost for burst in loss.bursts)
+    return erasure.is_total or has_lost_oldest
+
+
+def locate_folder(storage: ServiceStorage, folder: str) -> Place:
+    """Return what holds a folder. Of the mounts around it, the innermost decides."""
+    around = [point for point in storage.mounts if PurePosixPath(folder).is_relative_to(point)]
+    if not around:
+        return Place(folder, "", Backing.LAYER)
+    point = max(around, key=len)
+    return Place(folder, point, storage.mounts[point])
+
+
+def _list_places(storage: ServiceStorage) -> list[Place]:
+    return [locate_folder(storage, folder) for folder in storage.data_folders]
+
+
+def _is_emptied(storage: ServiceStorage) -> bool:
+    if not storage.data_folders:  # any lasting mount may have the data
+        return not storage.data_mounts
+    # The parts of a folder may be mounted one by one.
+    return not any(place.backing.is_lasting for place in _list_places(storage)) and not _has_mount_inside_data(storage)
+
+
+def _has_mount_inside_data(storage: ServiceStorage) -> bool:
+    return any(PurePosixPath(point).is_relative_to(folder) for point in storage.data_mounts for folder in storage.data_folders)
+
+
+def _has_lasting_data_mount(storage: ServiceStorage) -> bool:
+    """A misplaced one counts too, since it shows that the data was meant to last."""
+    return bool(storage.data_mounts) or any(place.backing.is_lasting for place in _list_places(storage))

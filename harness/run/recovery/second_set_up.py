@@ -1,0 +1,87 @@
+"""Sets a system up again once `down` and `up` have erased its data, so that the final reads can count what was lost.
+
+The run's own table, topic or login is gone with the data, and so is what the user's set-up command has formed. Without them, an empty
+system would look like one that never serves again. Repeating a set-up could also hide a flaw, or change the data. So that is done only
+if no node has kept anything.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
+from typing import Any
+
+from splitbrain.harness.core.erasure import read_erasure
+from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.protocols.recreation import RECREATION_DOUBT, SET_UP_AGAIN, RepeatsSetUp
+from splitbrain.harness.core.readiness import RETRY_INTERVAL_S, retry_hook, start_ready_timeout
+from splitbrain.harness.store.events import EventLog
+from splitbrain.harness.store.plan import Plan
+
+REPEATED = "`down` and `up` also erased what the set-up command had made, so Splitbrain ran that command again"
+NOT_REPEATED = "the set-up command was not run again after `down` and `up`, since some data had survived"
+
+
+class SecondSetUp:
+    """The last step of `up`. `loaded` is where the load goes: the `system`, or an application in front of it.
+
+    `open_client` connects once directly, and returns why it could not. A client behind a proxy does not create its own tables.
+    """
+
+    def __init__(
+        self, plan: Plan, system: Running, loaded: Running, events: EventLog, folder: Path, open_client: Callable[[], Awaitable[str]]
+    ) -> None:
+        self._plan, self._system, self._loaded = plan, system, loaded
+        self._events, self._folder, self._open_client = events, folder, open_client
+        self._was_withheld = False
+
+    async def run(self) -> None:
+        """Set the system up if it needs that."""
+        erasure = read_erasure(self._events.seen)
+        if erasure is None:
+            return
+        if erasure.is_total:
+            await self._try_set_up(is_throwaway=erasure.is_throwaway)
+        else:
+            self._was_withheld = bool(self._plan.set_up)
+        if self._plan.via and erasure.has_hit_holders:
+            deadline = start_ready_timeout(self._system.target)
+            while deadline.left() and await self._open_client():
+                await asyncio.sleep(RETRY_INTERVAL_S)
+
+    def on_event(self, event: Mapping[str, Any]) -> None:
+        """Warn once if a node may stay broken for want of the set-up command."""
+        if event["event"] == "not-recovered" and self._was_withheld:
+            self._was_withheld = False
+            self._events.emit("warning", {"says": NOT_REPEATED})
+
+    async def _try_set_up(self, is_throwaway: bool) -> None:
+        try:
+            if self._plan.set_up:
+                await self._repeat_command()
+                self._events.emit("warning", {"says": REPEATED})
+            await self._repeat_hook(self._system)
+            if self._loaded is not self._system:
+                await self._repeat_hook(self._loaded)
+        except SplitbrainError as error:
+            # Elsewhere, the erased data is a finding whether or not it can be counted.
+            kind = RECREATION_DOUBT if is_throwaway else "warning"
+            self._events.emit(kind, {"says": f"the empty system could not be set up again: {error.seen}"})
+        self._events.emit(SET_UP_AGAIN, {})
+
+    async def _repeat_hook(self, running: Running) -> None:
+        hook = "set_up_again" if isinstance(running.target, RepeatsSetUp) else "set_up"
+        await retry_hook(running.target, hook, running.cluster, self._folder)
+
+    async def _repeat_command(self) -> None:
+        from splitbrain.harness.clusters.docker.copies.set_up_command import repeat_set_up  # it loads Docker's SDK
+
+        assert self._plan.copy is not None
+        cancel, limit_s = threading.Event(), start_ready_timeout(self._system.target).limit_s
+        try:
+            await asyncio.to_thread(repeat_set_up, self._plan.copy, self._plan.set_up, limit_s, cancel)
+        finally:
+            cancel.set()

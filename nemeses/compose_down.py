@@ -1,0 +1,64 @@
+"""Compose down: a whole project is taken down and brought up again, as by `docker compose down` and `docker compose up`.
+
+Breaks        data outside named volumes and bind mounts, volumes at the wrong path, remembered addresses, jobs that fail a second time.
+Kinds         one kind. It hits all containers of the project, whatever `target` selects; `for` is the time between `down` and `up`.
+Mechanism     Compose stops the containers. They are removed, with each volume that the original would not get back: anonymous ones, those
+              of an image's VOLUME, and those that the copy has added. Compose then starts new ones, at any addresses, and repeats the jobs.
+Proof         the Engine has removed each container. Exercised: the same.
+Undone by     `up`. No heal starts what that leaves down. Erased data stays erased.
+Cannot reach  anything but a copy; the networks, which stay. It is skipped while another fault is active. Afterwards, the volumes that were
+              replaced are on no disk that can fail.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from random import Random
+from typing import Any, ClassVar
+
+from splitbrain.harness.core.protocols.addresses import MOVING_ADDRESSES
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.consequences import Consequence
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.impact import Impact
+from splitbrain.harness.core.protocols.recreation import RECREATION_EFFECT, STEP_LIMIT_S
+from splitbrain.nemeses.shared.outcomes import proved, undone
+
+
+class ComposeDown(Fault):
+    """Remove all containers of a project, and create them again when the fault ends."""
+
+    name: ClassVar[str] = "compose_down"
+    effect: ClassVar[str] = RECREATION_EFFECT
+    consequences: ClassVar = (Consequence.REPLACES_NODE, Consequence.ENDS_PROCESS)
+    impact: ClassVar = Impact(state="down", crashes=True, disk="removed")
+    provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
+    title: ClassVar[str] = "`docker compose down`, and `up` when the fault ends (only on a copy)"
+    everywhere: ClassVar[bool] = True
+    extra_heal_s: ClassVar[float] = 3 * STEP_LIMIT_S  # for `up`, the jobs and the set-up
+
+    def needs(self, params: Mapping[str, Any]) -> list[str]:
+        """Return that the clients must follow the nodes, which may swap their addresses."""
+        return [MOVING_ADDRESSES]
+
+    def count_extra_seconds(self, params: Mapping[str, Any], view: View) -> float:
+        """Return the longest that the services may take to stop, one after the other."""
+        return STEP_LIMIT_S
+
+    def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
+        """Choose all nodes."""
+        return "all", {}
+
+    async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
+        """Take the project down."""
+        recreator = view.running.cluster.recreator if view.running is not None else None
+        if recreator is None:
+            return Outcome("skipped", "it needs a copy of a Compose project: --compose FILE")
+        if active := await plane.traces():
+            return Outcome("skipped", f"it would end another fault early: {active[0]}")
+        return await proved(plane, token, await recreator.take_down(token))
+
+    async def heal(self, plane: FaultPlane, token: str) -> Outcome:
+        """Bring the project up."""
+        return await undone(plane, token)

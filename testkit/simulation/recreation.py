@@ -1,0 +1,44 @@
+"""`down` and `up` on a simulated store."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+import msgspec
+
+from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.protocols.fault_backend import Evidence
+from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, Backing, ProjectStorage, ServiceStorage
+from testkit.simulation.faults import SimulatedFaults
+from testkit.simulation.stores import Store
+from testkit.simulation.world import World
+
+PARENT_FOLDER, DATA_FOLDER = "/var/lib/store", "/var/lib/store/data"
+
+
+class SimulatedRecreator:
+    """Stops all servers cleanly, and erases their data unless a named volume holds it. The store needs no set-up afterwards."""
+
+    after_up: Callable[[], Awaitable[None]] | None = None
+
+    def __init__(self, world: World, faults: SimulatedFaults, emit: Emit) -> None:
+        self._world, self._faults, self._emit = world, faults, emit
+
+    async def take_down(self, token: str) -> Evidence:
+        world, store = self._world, self._world.store
+        evidence = await self._faults.stop(token, list(world.servers), limit_s=0.0)
+        if store.is_throwaway or not store.mounts_data:
+            for shard in world.shards:
+                for server in shard.servers:
+                    shard.erase(server, token)
+        services = {server.service: _describe_storage(store) for shard in world.shards for server in shard.servers}
+        self._emit(PROJECT_DOWN, msgspec.to_builtins(ProjectStorage(services)))
+        return evidence
+
+
+def _describe_storage(store: Store) -> ServiceStorage:
+    mounts = {DATA_FOLDER: Backing.IMAGE_VOLUME}
+    if store.is_throwaway:
+        return ServiceStorage(mounts, data_folders=[DATA_FOLDER])
+    point = DATA_FOLDER if store.mounts_data else PARENT_FOLDER
+    return ServiceStorage(mounts | {point: Backing.NAMED_VOLUME}, [point], [DATA_FOLDER], has_restart_policy=True)

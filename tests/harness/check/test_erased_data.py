@@ -1,0 +1,114 @@
+"""Which data `down` and `up` erase, by the original's file and image, and what the verdict advises."""
+
+from pathlib import Path
+
+import msgspec
+import pytest
+import yaml
+
+from splitbrain.harness.check.remedies.volumes import list_volume_fixes
+from splitbrain.harness.clusters.docker.copies.backings import add_borrowed, list_backings
+from splitbrain.harness.core.erasure import read_erasure
+from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, Backing, ProjectStorage, ServiceStorage
+from testkit.harness.copies import write_compose
+from tests.harness.run.overrides.test_writing import make_part, write
+
+NAMED, BIND, IMAGE = Backing.NAMED_VOLUME, Backing.BIND_MOUNT, Backing.IMAGE_VOLUME
+DATA = "/var/lib/db/data"
+
+
+def describe(mounts, **fields):
+    data_mounts = [point for point, backing in mounts.items() if backing.is_lasting]
+    return ServiceStorage(mounts, data_mounts, [DATA], **fields)
+
+
+def take_down(**services):
+    """Return the erasure and the events. The services whose names begin with "db" serve the clients."""
+    roles = {f"n{number}": name for number, name in enumerate(services, 1)}
+    nodes = {"event": "nodes", "roles": roles, "serving": [node for node, name in roles.items() if name.startswith("db")]}
+    events = [nodes, {"event": PROJECT_DOWN, **msgspec.to_builtins(ProjectStorage(services))}]
+    return read_erasure(events), events
+
+
+def test_each_mount_is_backed_as_in_the_original():
+    mounts = [
+        {"type": "volume", "source": "named", "target": "/named/"},
+        {"type": "volume", "source": "sb-bind0-data", "target": "/bound"},
+        {"type": "volume", "source": "memory", "target": "/memory"},
+        {"type": "volume", "target": "/anonymous"},
+        {"type": "bind", "source": "/config", "target": "/config", "read_only": True},
+    ]
+    volumes = {"named": {}, "sb-bind0-data": {}, "memory": {"driver_opts": {"type": "tmpfs"}}}
+    model = {"services": {"db": {"volumes": mounts, "tmpfs": "/run:size=1m"}}, "volumes": volumes}
+    assert list_backings(model, "db", {"Volumes": {"/named": {}, "/named/data/": {}, "/config": {}}}) == {
+        "/named": NAMED,
+        "/named/data": IMAGE,
+        "/bound": BIND,
+        "/anonymous": Backing.ANONYMOUS_VOLUME,
+        **dict.fromkeys(["/memory", "/run", "/dev/shm"], Backing.TMPFS),
+    }
+
+
+def test_a_borrowed_volume_replaces_that_of_the_image():
+    model = {"services": {"db": {"volumes_from": ["files"]}, "files": {}}}
+    assert add_borrowed(model, {"db": {DATA: IMAGE}, "files": {DATA: NAMED}}, "db") == {DATA: NAMED}
+
+
+@pytest.mark.parametrize(
+    ("mounts", "cause", "point"),
+    [
+        ({DATA: IMAGE}, f"it is in the image's anonymous volume at {DATA}", DATA),
+        ({"/var/lib/db": NAMED, DATA: IMAGE}, "the volume at /var/lib/db is one folder too high", DATA),
+        ({"/var/lib/db": IMAGE, "/var/lib/db/old": NAMED}, "and not in the volume at /var/lib/db/old", "/var/lib/db"),
+        ({"/srv/data": BIND}, "it is in the container's own layer, and not in the bind mount at /srv/data", DATA),
+    ],
+)
+def test_the_fix_says_where_the_data_is_and_where_the_volume_belongs(mounts, cause, point):
+    erasure, events = take_down(db=describe(mounts))
+    (fix,) = list_volume_fixes(erasure, events)
+    assert erasure.is_total
+    assert cause in fix.says
+    assert (fix.change.settings, fix.change.obstacle) == ((point,), "")
+    assert "starts empty" in fix.change.caution
+
+
+@pytest.mark.parametrize("mounts", [{DATA: NAMED}, {"/var/lib/db": BIND}, {"/var/lib": IMAGE, "/var/lib/db": NAMED}])
+def test_the_innermost_mount_keeps_the_data(mounts):
+    erasure, events = take_down(db=describe(mounts))
+    assert (erasure.has_hit_holders, list_volume_fixes(erasure, events)) == (False, [])
+
+
+@pytest.mark.parametrize(
+    "storage", [describe({DATA: IMAGE}, containers=2), describe({DATA: Backing.TMPFS}), describe({}, borrows_mounts=True)]
+)
+def test_no_override_is_written_where_a_volume_would_do_harm(storage):
+    (fix,) = list_volume_fixes(*take_down(db=storage))
+    assert fix.change.obstacle
+
+
+@pytest.mark.parametrize(
+    ("other", "is_throwaway"),
+    [(ServiceStorage(), True), (ServiceStorage(has_restart_policy=True), False), (describe({DATA: NAMED}), False)],
+)
+def test_any_service_can_show_that_the_project_is_meant_to_last(other, is_throwaway):
+    erasure, _ = take_down(db=describe({DATA: IMAGE}), web=other)
+    assert erasure.is_throwaway is is_throwaway
+
+
+def test_one_node_that_keeps_its_data_prevents_a_second_set_up():
+    erasure, _ = take_down(db1=describe({DATA: NAMED}), db2=describe({DATA: IMAGE}))
+    assert (erasure.has_hit_holders, erasure.is_total) == (True, False)
+
+
+def test_the_override_gives_each_service_a_volume_of_its_own(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_compose(Path(), {"db1": {}, "db2": {}})
+    (fix,) = list_volume_fixes(*take_down(db1=describe({DATA: IMAGE}), db2=describe({DATA: IMAGE})))
+    write(make_part(fix.change, services=("db1", "db2")))
+    text = Path("run/fix.yaml").read_text()
+    override = yaml.safe_load(text)
+    mounts = [mount for service in override["services"].values() for mount in service["volumes"]]
+    assert [mount["target"] for mount in mounts] == [DATA, DATA]
+    assert [mount["source"] for mount in mounts] == list(override["volumes"])
+    assert "starts empty" in text
+    assert "can still be rescued" in text

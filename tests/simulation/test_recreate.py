@@ -1,0 +1,55 @@
+"""What the row `recreate` makes of erased data: a finding with its fix, an accepted one, or a loss that was not promised."""
+
+import pytest
+
+from testkit.simulation.recreation import DATA_FOLDER, PARENT_FOLDER
+from testkit.simulation.running import run
+from testkit.simulation.stores import Store
+
+ONLY_THE_ROW = ("--nemesis", "assess,recreate")
+MISPLACED = Store(nodes=1, mounts_data=False)
+THROWAWAY = Store(is_throwaway=True)
+
+
+def read_verdict(assessment):
+    return " ".join(assessment.printed.split())
+
+
+def test_the_fix_names_the_folder_and_the_misplaced_volume_but_no_setting(tmp_path):
+    assessment = run(tmp_path, Store(nodes=1, mounts_data=False, syncs=False), *ONLY_THE_ROW)
+    (fix,) = assessment.get_part("recreate").results.fixes
+    assert assessment.exit_code == 1
+    assert f"erase {DATA_FOLDER} of db1: the volume at {PARENT_FOLDER} is one folder too high" in fix.says
+    assert fix.action.startswith(f"Mount a new named volume at {DATA_FOLDER} in db1")
+
+
+def test_the_printed_line_accepts_the_finding(tmp_path):
+    printed = run(tmp_path / "first", MISPLACED, *ONLY_THE_ROW).printed
+    (line,) = [line[line.index("accept.") :] for line in printed.splitlines() if 'accept."' in line]
+    (tmp_path / "accept.toml").write_text(line)
+    assessment = run(tmp_path / "second", MISPLACED, *ONLY_THE_ROW, "--accept", str(tmp_path / "accept.toml"))
+    assert assessment.exit_code == 0
+    assert assessment.rows["recreate"].lost > 0
+
+
+def test_a_throwaway_cluster_has_not_promised_to_keep_its_data(tmp_path):
+    assessment = run(tmp_path, THROWAWAY, *ONLY_THE_ROW)
+    row = assessment.rows["recreate"]
+    assert (assessment.exit_code, row.findings) == (0, [])
+    assert row.lost == len(assessment.get_part("recreate").truth.lost) > 0
+    assert "it loses writes when it is taken down and up (a throwaway project" in read_verdict(assessment)
+    assert "not promised" in read_verdict(assessment)
+    assert [DATA_FOLDER in cure.action for cure in row.cures] == [True]
+
+
+def test_a_limit_on_the_loss_holds_for_a_throwaway_cluster_too(tmp_path):
+    assessment = run(tmp_path, THROWAWAY, *ONLY_THE_ROW, "--max-loss", "0s")
+    assert assessment.exit_code == 1
+    assert [DATA_FOLDER in fix.action for fix in assessment.get_part("recreate").results.fixes] == [True]
+
+
+@pytest.mark.slow
+def test_the_finding_does_not_stop_the_episodes(tmp_path):
+    assessment = run(tmp_path, Store(mounts_data=False), "--nemesis", "assess,default,recreate")
+    assert assessment.rows["recreate"].valid is False
+    assert [episodes.valid for episodes in assessment.results.assessed.episodes] == [True]
