@@ -10,11 +10,14 @@ from msgspec.structs import replace
 
 import splitbrain as sb
 from splitbrain.harness.check.explanations.row_anomalies import DEPOSED_READS, LAGGING_READS, NEVER_DEMOTED
+from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.row_events import READ_EVENT
+from splitbrain.harness.core.util import clock
 from splitbrain.harness.run.load import observers
 from splitbrain.harness.run.recovery.row_end import STEP_DOWN_S
 from splitbrain.harness.store.events import read_events
 from testkit.simulation import replication
+from testkit.simulation.clock import VirtualClock
 from testkit.simulation.comparison import compare_rivals, compare_staleness, list_mismatches
 from testkit.simulation.random_runs import draw_store
 from testkit.simulation.running import assess
@@ -164,3 +167,15 @@ def test_the_stored_reads_grow_only_with_the_writes(split):
     _, part = split
     stored = sum(len(read.get("gained", ())) + len(read.get("dropped", ())) for read in list_side_reads(part.folder))
     assert 0 < stored <= 2 * SPLIT.nodes * part.truth.acknowledged
+
+
+@pytest.mark.parametrize(("style", "has_reads"), [("row", True), ("", False)], ids=["this release", "an earlier release"])
+def test_a_stored_row_replays_as_it_was_played(split, tmp_path, style, has_reads):
+    _, part = split
+    plan = tmp_path / "plan.toml"
+    plan.write_text((part.folder / "plan.toml").read_text().replace('load_style = "row"', f'load_style = "{style}"'))
+    with clock.use(VirtualClock()):
+        main(["run", str(plan), "--store", str(tmp_path / "store"), "--no-html"])
+    results = sb.check(tmp_path / "store" / "latest").results
+    assert results.broken == ["lost-write"]
+    assert (results.staleness is not None, "two-primaries" in results.checkers) == (has_reads, has_reads)

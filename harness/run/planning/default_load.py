@@ -15,12 +15,15 @@ from splitbrain.harness.core.protocols.capabilities import RemovableSet, own_nam
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.row_events import ROW_LOAD
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.toml_file import load_toml
 
 
 def settle_load_style(plan: Plan) -> Plan:
-    """Return the plan with the extended load if it has the default faults, unless it has a style."""
+    """Return the plan with the extended load if it has the default faults, unless it has a style. A row's style ends with its faults."""
+    if plan.load_style == ROW_LOAD and not plan.failure and not plan.schedule:
+        plan = replace(plan, load_style="")
     if not plan.load_style and "default" in plan.nemesis and not plan.schedule and not plan.failure:
         return replace(plan, load_style="extended")
     return plan

@@ -1,0 +1,62 @@
+"""Which rows read beside their load, and which systems promise that those reads are current."""
+
+import pytest
+
+from splitbrain.harness.core.row_events import ROW_LOAD
+from splitbrain.harness.run.planning.default_load import settle_load_style
+from splitbrain.harness.run.planning.row_reads import imply_row_options, promises_current_reads
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.resolve import make_target
+
+
+def plan_row(target, options, **fields):
+    return Plan(target, workload="set", load_style=ROW_LOAD, failure="primary-kill", target_options=options, **fields)
+
+
+@pytest.mark.parametrize(
+    ("target", "options", "data_nodes", "is_promised"),
+    [
+        ("redis", {}, 1, True),
+        ("redis", {}, 3, False),
+        ("redis", {"reads": "own"}, 3, False),
+        ("postgres", {}, 1, True),
+        ("postgres", {}, 3, False),
+        ("postgres", {"reads": "any"}, 3, False),
+        ("etcd", {}, 3, True),
+        ("etcd", {"reads": "serializable"}, 3, False),
+    ],
+)
+def test_current_reads_are_demanded_only_where_the_manual_promises_them(target, options, data_nodes, is_promised):
+    plan = plan_row(target, options)
+    assert promises_current_reads(plan, make_target(plan), data_nodes) is is_promised
+
+
+def test_a_proxy_promises_nothing():
+    plan = plan_row("postgres", {}, via="pgpool")
+    assert not promises_current_reads(plan, make_target(plan), 1)
+
+
+@pytest.mark.parametrize(
+    ("options", "fields", "implied"),
+    [
+        ({"reads": "serializable"}, {}, {"readers": False}),
+        ({"reads": "serializable"}, {"consistency": "linearizable"}, {}),
+        ({}, {}, {}),
+    ],
+)
+def test_reads_that_an_option_has_weakened_are_only_measured(options, fields, implied):
+    plan = plan_row("etcd", options, **fields)
+    assert imply_row_options(plan, make_target(plan)) == implied
+
+
+@pytest.mark.parametrize(
+    ("fields", "style"),
+    [
+        ({"nemesis": ["default"], "failure": "primary-kill"}, ROW_LOAD),
+        ({"schedule": "schedule.toml"}, ROW_LOAD),
+        ({"nemesis": ["default"]}, "extended"),
+        ({"nemesis": ["kill"]}, ""),
+    ],
+)
+def test_the_plan_of_a_row_has_the_usual_load_under_other_faults(fields, style):
+    assert settle_load_style(Plan("redis", load_style=ROW_LOAD, **fields)).load_style == style
