@@ -137,6 +137,11 @@ def fit_clients(survey: Survey, clients: int, may_reduce: bool) -> int:
     raise UsageError(f"{needed}, but {describe_free_connections(free)}", NOTHING_WRITTEN, hint)
 
 
+def has_room_for(survey: Survey, clients: int) -> bool:
+    """Return whether this many clients, each connected to each server, leave the application its share of the connections."""
+    return survey.free_connections is None or clients * survey.connections_per_client <= count_client_connections(survey)
+
+
 def describe_fewer_clients(survey: Survey, wanted: int, fitted: int) -> str:
     """Return the note about a number of clients that `fit_clients` has reduced."""
     return f"note: the run uses {fitted} clients instead of {wanted}, because {describe_free_connections(survey.free_connections or 0)}"

@@ -20,7 +20,7 @@ from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.known.known_findings import match_known_finding
 from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.core.protocols.varied_sql import SQL
-from splitbrain.harness.core.row_events import READ_EVENT
+from splitbrain.harness.core.row_events import READ_EVENT, READERS_EVENT
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data, read_services
 from splitbrain.harness.core.verdict import Anomaly
@@ -49,7 +49,8 @@ from splitbrain.harness.store.plan import read_plan
 from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results
 
 MAX_EXAMPLES = 3  # anomalies shown in full; results.json has all
-UNLISTED_EVENTS = ("phase", "lag", "offset", SQL, "rejoining", "term-began", "term-ended", "awaiting", "backoff", READ_EVENT)
+READ_EVENTS = (READERS_EVENT, READ_EVENT)
+UNLISTED_EVENTS = ("phase", "lag", "offset", SQL, "rejoining", "term-began", "term-ended", "awaiting", "backoff", *READ_EVENTS)
 MAX_FAULTS = 4  # the likeliest causes among active faults; `explain` names all
 
 

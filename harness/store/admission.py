@@ -16,6 +16,7 @@ class Admission(msgspec.Struct, frozen=True):
     confirmed           the user has given --yes
     may_reduce_clients  the user has not chosen --concurrency
     connections         the most that the clients may open to one server, so that the application keeps its share; 0 if unlimited
+    has_room_for_readers  that share also allows the readers beside the load of a row
     warned              the warnings that have been printed
     hazards             what faults could destroy there; None if nothing has found that out
     unsuitable          fault -> why a run on this system injects it only if the user names it
@@ -32,6 +33,7 @@ class Admission(msgspec.Struct, frozen=True):
     confirmed: bool = False
     may_reduce_clients: bool = False
     connections: int = 0
+    has_room_for_readers: bool = True
     warned: tuple[str, ...] = ()
     hazards: Hazards | None = None
     unsuitable: dict[str, str] = {}

@@ -36,6 +36,8 @@ def needs_side_readers(plan: Plan, target: Target, workload: Workload) -> bool:
         return False
     if workload.has_readers or workload.context.options.get("reads"):
         return False
+    if not plan.admission.has_room_for_readers:
+        return False
     if target.passive_reads:
         return True
     # A built-in target declines readers if a read writes a marker or takes messages. In other systems, a read may repair a defect.

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.clusters.admission import check_connections, fit_clients, format_unchecked_risk
+from splitbrain.harness.clusters.admission import check_connections, fit_clients, format_unchecked_risk, has_room_for
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.behind import AUTO, DATABASE_OPTION, PROBE_CONNECTIONS, get_database_choice
 from splitbrain.harness.core.errors import AccessError, SetupError
@@ -189,6 +189,7 @@ def _admit(request: Request, facts: Facts, system: SystemReport | None) -> Admis
         admission,
         inspected=not system.wrong,  # an unhealthy system may have shown only a part of itself
         warned=tuple(system.warnings) if is_asked else (),  # they are printed with the question
+        has_room_for_readers=has_room_for(system.to_survey(), request.plan.threads(system.serving) + system.serving),
         unsuitable=system.not_default,
         fails_over=system.fails_over,
         topology=_choose_topology(request, facts, system),

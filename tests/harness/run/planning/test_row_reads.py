@@ -4,9 +4,10 @@ import pytest
 
 from splitbrain.harness.core.row_events import ROW_LOAD
 from splitbrain.harness.run.planning.default_load import settle_load_style
-from splitbrain.harness.run.planning.row_reads import imply_row_options, promises_current_reads
+from splitbrain.harness.run.planning.row_reads import imply_row_options, needs_side_readers, promises_current_reads
+from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.store.resolve import make_target
+from splitbrain.harness.store.resolve import make_target, make_workload
 
 
 def plan_row(target, options, **fields):
@@ -29,6 +30,12 @@ def plan_row(target, options, **fields):
 def test_current_reads_are_demanded_only_where_the_manual_promises_them(target, options, data_nodes, is_promised):
     plan = plan_row(target, options)
     assert promises_current_reads(plan, make_target(plan), data_nodes) is is_promised
+
+
+@pytest.mark.parametrize("has_room", [True, False])
+def test_readers_take_no_connections_that_are_left_to_the_application(has_room):
+    plan = plan_row("postgres", {}, workload_options={"readers": False}, admission=Admission(has_room_for_readers=has_room))
+    assert needs_side_readers(plan, make_target(plan), make_workload(plan, ["n1", "n2"], "run")) is has_room
 
 
 def test_a_proxy_promises_nothing():

@@ -324,3 +324,11 @@ def test_a_mistake_in_a_schedule_is_refused_before_a_copy_starts(project, monkey
     assert "chance" in capsys.readouterr().err
     Path("lossy.toml").write_text('[[line]]\nwhen = "node ready db"\nfault = "loss"\ntarget = "db"\nchance = 0.1\n')
     assert prepare("run", *PLACES["copy"], "--schedule", "lossy.toml").compose_files
+
+
+@pytest.mark.parametrize(("free", "has_room"), [(None, True), (1000, True), (8, False)])
+def test_a_row_gets_readers_only_if_the_connections_allow_that(project, free, has_room):
+    project.survey = Survey(free_connections=free)
+    request = Request(Plan("", "docker", compose="shop"))
+    with facts.open_system(request) as found:
+        assert decide(request, found).make_plan().admission.has_room_for_readers is has_room
