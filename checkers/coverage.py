@@ -250,7 +250,8 @@ def _describe_forced_stops(intervals: Sequence[FaultInterval]) -> Iterable[str]:
     """Yield a note if a stop, a rolling restart or an upgrade had to kill nodes that it was meant to stop."""
     killed: set[str] = set()
     for fault in intervals:
-        if fault.kind in ("rolling", "upgrade", "stop", "address_change") and str(fault.evidence.get("mechanism")).startswith("SIGTERM"):
+        is_orderly = fault.kind in ("rolling", "upgrade", "stop", "address_change", "host_restart")
+        if is_orderly and str(fault.evidence.get("mechanism")).startswith("SIGTERM"):
             killed.update(node for node, turn in fault.evidence.get("nodes", {}).items() if turn.get("graceful") is False)
     if killed:
         yield f"the shutdown of {', '.join(sorted(killed))} did not finish, and ended with SIGKILL"

@@ -129,8 +129,8 @@ def _add_costs(row: AssessedRow, results: Results) -> None:
         return
     # If Docker starts some of the failed nodes, nothing shows that those alone would not serve again.
     are_all_hit = get_expectation(row.failure) is Expectation.RETURN
-    needed = cost.primaries if cost.primaries and not are_all_hit else results.names
-    row.stays_down = {results.names.get(node, node) for node in needed}.issubset(row.left_down)
+    primaries = set() if are_all_hit else {results.names.get(node, node) for node in cost.primaries}
+    row.stays_down = results.stays_down or (bool(primaries) and primaries.issubset(row.left_down))
 
 
 def _measure_recovery(cost: FaultCost, results: Results) -> float | None:

@@ -113,6 +113,7 @@ ANOMALY_MEANINGS: dict[str, str] = {
     "replica-divergence": "replicas hold different data",
     # runs
     "not-recovered": "a node or an operation did not recover after all faults were healed",
+    "stays-down": "Docker would not start a needed service again after a reboot",
     "latency-too-high": "the p99 latency exceeded the limit",
     "outage-too-long": "writes or reads were down for longer than the limit",
     "majority-outage": "the system stopped serving for longer than it promises, although a majority of its nodes was healthy",

@@ -22,6 +22,7 @@ class Admission(msgspec.Struct, frozen=True):
     unsuitable          fault -> why a run on this system injects it only if the user names it
     fails_over          False if the survey has found nothing that would replace a failed primary
     topology            that of the surveyed nodes, for commands that choose episodes before a cluster is up
+    has_restart_policy  Docker restarts its primary after a crash; without a primary, each data node
     roles               those that the survey has found for the data nodes
     without_data        the containers that `topology` counts as data nodes, although the survey has found that they store nothing
     controller          the container of `Survey.controller`
@@ -39,6 +40,7 @@ class Admission(msgspec.Struct, frozen=True):
     unsuitable: dict[str, str] = {}
     fails_over: bool = True
     topology: Topology | None = None
+    has_restart_policy: bool = False
     roles: tuple[str, ...] = ()
     without_data: tuple[str, ...] = ()
     controller: str = ""

@@ -72,6 +72,7 @@ class Results(msgspec.Struct):
     several_primaries  when more nodes than usual claimed to be primary
     staleness          how far the reads were behind; null if that was not measured
     left_down          the services that Docker would have left down, and that Splitbrain has started
+    stays_down         they include all servers, or all that is in front of those, so Docker alone would never have served again
     cures              what would spare the project the costs that fail nothing, such as a restart policy that it lacks
     standing_risks     settings that can do harm in a way that no failure of the run provokes, such as eviction
     unreached          if valid: what the run did not reach, the most valuable first, each with the step that would
@@ -126,6 +127,7 @@ class Results(msgspec.Struct):
     parts: dict[str, Results] = {}
     staleness: Staleness | None = None
     left_down: list[str] = []
+    stays_down: bool = False
     cures: list[Fix] = []
     standing_risks: list[Fix] = []
 

@@ -41,6 +41,7 @@ from .links.topology import describe_own_identity
 from .pods.services import ServiceCuts
 from .pods.sockets import PodSockets
 from .points.launcher import seccomp_mechanism
+from .processes.crashes import kill_process
 from .processes.pauses import Pauses, pause_mechanism
 from .quality.host_bursts import HostBursts
 from .quality.host_shapes import HostLinks, choose_host_links
@@ -113,6 +114,7 @@ class Effects:
             "dns": lambda request: self.dns.block(request["token"], request["nodes"]),
             "reset": self._reset,
             "pause": lambda request: self.pauses.pause(request["token"], request["nodes"]),
+            "crash": lambda request: kill_process(request["pid"]),
             "skew": lambda request: self.clocks.skew(request["token"], request["clocks"], request["nodes"]),
             "limit": lambda request: self.limits.limit(request["token"], request["limits"], request["nodes"]),
             "renew": self._reapply,

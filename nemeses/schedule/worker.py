@@ -29,7 +29,7 @@ from splitbrain.nemeses.schedule.point_triggers import Arrival
 
 # Effects that need the process to run, or to be traced. At a point, the thread is released just before they are injected.
 RELEASING_EFFECTS = ("clock", "command", "version", "membership", "maintenance")
-RELEASING_FAULTS = ("stop", "address_change", "restart", "rolling")
+RELEASING_FAULTS = ("stop", "address_change", "restart", "rolling", "host_restart")
 TRANSIENT_CONSEQUENCES = (Consequence.ISOLATES_NODE, Consequence.CUTS_CLIENTS)
 
 

@@ -20,11 +20,13 @@ from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSp
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
 from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.restarts import NO_POLICY, POLICIES_EVENT
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.store.logs import SERVICE_LOG
 from testkit.simulation.addresses import SimulatedMover, get_address
 from testkit.simulation.faults import SimulatedFaults
 from testkit.simulation.recreation import SimulatedRecreator
+from testkit.simulation.restarts import SimulatedRestarter
 from testkit.simulation.servers import DOWN, Server
 from testkit.simulation.stores import STUCK_LINE, Store
 from testkit.simulation.target import CONTROLLER_PROGRAM, PROGRAM
@@ -56,7 +58,10 @@ class Project:
         command = (CONTROLLER_PROGRAM if server is self._world.controller else PROGRAM,)
         process = ("sh", "start.sh") if server.is_stuck else command
         name, networks = f"{PROJECT}_{server.service}_1", {"default": get_address(server.name, server.moves)}
-        return Container(name=name, service=server.service, command=command, processes=(process,), networks=networks)
+        has_policy = self._world.store.restart != NO_POLICY
+        return Container(
+            name=name, service=server.service, command=command, processes=(process,), networks=networks, has_restart_policy=has_policy
+        )
 
 
 class Copies:
@@ -93,6 +98,7 @@ class SimulatedCluster(ClusterDefaults):
         self.recreator = SimulatedRecreator(self.world, self.plane, spec.emit)
         project = Project(self.world)
         self.nodes, self.apart = assign_instances(spec.target, project.nodes, project.seen)
+        self.restarter = SimulatedRestarter(self.world, self.nodes, spec.emit)
         self._tasks: list[asyncio.Task[None]] = []
 
     @classmethod
@@ -103,6 +109,7 @@ class SimulatedCluster(ClusterDefaults):
         for node in self.nodes:
             (self._spec.logs / node.name).mkdir(parents=True, exist_ok=True)
             self._log(node.name, "ready to accept connections")
+        self._spec.emit(POLICIES_EVENT, msgspec.to_builtins(await self.restarter.describe_host()))
         self._tasks.append(asyncio.create_task(self._log_retries()))
         if self.world.store.overloaded:
             self._tasks.append(asyncio.create_task(self._report_overload()))

@@ -46,6 +46,8 @@ def list_mismatches(run: Run) -> list[str]:
 def compare_verdict(run: Run, truth: Truth) -> Iterator[str]:
     """A run finds a loss or a broken node exactly if there was one, and nothing else. Stale reads are compared apart."""
     expected = {kind for kind, is_true in (("lost-write", truth.lost), ("not-recovered", truth.stuck)) if is_true}
+    if truth.left_down:
+        expected.add("stays-down")
     if set(run.results.broken) - {"stale-read"} != expected:
         yield f"it is {run.results.label} ({run.results.counts}), with {len(truth.lost)} lost writes and the stuck nodes {truth.stuck}"
 

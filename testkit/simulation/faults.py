@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.core.protocols.fault_backend import Evidence, HealEvidence, Mechanism, NodeEvidence, Pair, UndoEvidence
@@ -11,7 +11,7 @@ from testkit.simulation.servers import CUT, DOWN, PAUSED, Effect, Server
 from testkit.simulation.world import World
 
 MECHANISM = "simulated"
-EFFECTS = ("address", "links", "clients", "process", "pause", "disk:power", "recreation")
+EFFECTS = ("address", "links", "clients", "process", "host-restart", "process-crash", "pause", "disk:power", "recreation")
 
 
 class SimulatedFaults:
@@ -21,6 +21,7 @@ class SimulatedFaults:
 
     def __init__(self, world: World) -> None:
         self._world = world
+        self._owed: dict[str, Callable[[], Awaitable[UndoEvidence]]] = {}
 
     async def mechanisms(self) -> Mapping[str, Mechanism]:
         return {effect: Mechanism(effect, MECHANISM) for effect in EFFECTS}
@@ -47,7 +48,12 @@ class SimulatedFaults:
         for server in self._world.servers.values():
             server.synced = len(server.log)
 
+    def owe(self, token: str, undo: Callable[[], Awaitable[UndoEvidence]], leaving: Sequence[str] = ()) -> None:
+        self._owed[token] = undo
+
     async def undo(self, token: str) -> UndoEvidence:
+        if token in self._owed:
+            return await self._owed.pop(token)()
         self._world.advance()
         self._world.lift(token)
         return {"mechanism": MECHANISM, "in_place": True, "exercised": True}

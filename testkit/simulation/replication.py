@@ -56,6 +56,11 @@ class Shard:
         if server.leads and self._store.hands_over:
             self._replicate(server, lag_s=0.0)
 
+    def crash(self, server: Server, fault: str) -> None:
+        """Drop what a server has only in memory."""
+        if not self._store.persists:
+            self._replace_log(server, [], frozenset({fault}))
+
     def cut_power(self, server: Server, fault: str) -> None:
         """Drop the writes that a server has not synced."""
         for write in server.log[server.synced :]:

@@ -19,10 +19,12 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     nodes          the servers of each shard
     shards         each has its own servers and its own primary
     controller     one more node, without data, is needed for each election
+    restart        the restart policy of every node
     fails_over     another server replaces a failed primary; otherwise the first one resumes when it is back
 
     waits_for_replicas  a write is acknowledged only once a majority has it
     syncs          a write is on the disk before it is acknowledged or copied
+    persists       a server keeps its log when its process crashes; otherwise its followers copy the empty one
     hands_over     a server that is stopped cleanly first copies its writes
     steps_down     a primary gives up when it has lacked a majority for a while; a frozen one does not notice that time passes
     fences         a server refuses the writes of a deposed primary
@@ -42,10 +44,12 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     nodes: int = 3
     shards: int = 1
     controller: bool = False
+    restart: str = "unless-stopped"
     fails_over: bool = True
 
     waits_for_replicas: bool = True
     syncs: bool = True
+    persists: bool = True
     hands_over: bool = True
     steps_down: bool = True
     fences: bool = True

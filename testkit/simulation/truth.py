@@ -43,6 +43,7 @@ class Truth(msgspec.Struct):
     stuck      the nodes that will never serve again
     read_ages  for each answered read but the samples: how long before it the oldest write that it missed was acknowledged, or 0.
                Lost writes do not count
+    left_down  the nodes whose restart policy did not start them after a reboot
     """
 
     acknowledged: int = 0
@@ -53,6 +54,7 @@ class Truth(msgspec.Struct):
     absences: list[Period] = []
     stuck: list[str] = []
     read_ages: list[float] = []
+    left_down: list[str] = []
 
 
 def update_periods(periods: list[Period], current: set[tuple[int, str]], now_s: float) -> None:

@@ -54,6 +54,10 @@ class World:
     def _measure_age(self, sent: float, key: str, missed: Iterable[Write]) -> float:
         return max([0.0, *(sent - write.at for write in missed if write.key == key)])
 
+    def note_left_down(self, nodes: list[str]) -> None:
+        """Record that these nodes had to be started by hand, although they have a restart policy."""
+        self._truth.left_down += nodes
+
     def _describe_loss(self, write: Write) -> LostWrite:
         faults = sorted(map(int, write.lost_to))
         return LostWrite(write.node, write.at - self._origin, write.lost_at - self._origin, faults, write.was_unsynced)

@@ -30,6 +30,8 @@ SKIP_REASONS = {
     "membership": "no target",
     "maintenance": "no target",
     "log_recycling": "no target",
+    "host_restart": "copy",
+    "process_crash": "restart policies",
     "clients": "clients",
     "command": "no cluster",
 }

@@ -56,9 +56,12 @@ volumes: {{first: {{}}, second: {{}}, third: {{}}, written: {{}}}}
 """
 
 
+NOT_BY_HAND = {"command", "maintenance", "log_recycling", "host_restart", "process_crash"}
+
+
 def choose_fault(project, rng):
     """Return the arguments that name a fault and its nodes."""
-    kinds = sorted(set(list_registered("faults")) - DAMAGING_FAULTS - REFUSED_FAULTS - {"command", "maintenance", "log_recycling"})
+    kinds = sorted(set(list_registered("faults")) - DAMAGING_FAULTS - REFUSED_FAULTS - NOT_BY_HAND)
     kind = rng.choice([*kinds, rng.choice(sorted(DAMAGING_FAULTS)), rng.choice(sorted(REFUSED_FAULTS))])
     if kind in DAMAGING_FAULTS:
         return [kind, "--nodes", *list_containers(project, "scribe")]

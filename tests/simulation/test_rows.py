@@ -16,14 +16,20 @@ UNFENCED = Store(fences=False)
 STUCK_STANDBY = Store(rejoins=False, overloaded=True)  # the overload is no excuse: it only repeats one line, and has no server
 UNRESOLVING = Store(follows_names=False)
 FORGETFUL = Store(keeps_log=False, resyncs=False)
+VOLATILE = Store(fails_over=False, persists=False)
+NOT_RESTARTED = Store(nodes=1, restart="on-failure")
 SINGLE = Store(nodes=1, syncs=False)
 SHARDED = Store(shards=2, waits_for_replicas=False)
 MISPLACED_VOLUME = Store(mounts_data=False)
+FAILED_OVER = Store(waits_for_replicas=False, syncs=False)
 NEMESES = {
     FORGETFUL: "assess,replica-absence",
     MISPLACED_VOLUME: "assess,recreate",
     CARELESS: "assess,default",
     UNRESOLVING: "assess,new-address",
+    FAILED_OVER: "assess,primary-kill,power-cut",  # after the kill, the primary is not the node that wins a tie
+    VOLATILE: "assess,primary-crash",
+    NOT_RESTARTED: "assess,reboot",
     STUCK_STANDBY: "assess,replica-restart,primary-stop",  # each row that restarts a follower would wait for it
 }
 
@@ -31,11 +37,13 @@ FAILING = {
     "replica-restart": STUCK_STANDBY,
     "primary-stop": CARELESS,
     "primary-kill": CARELESS,
+    "primary-crash": VOLATILE,
     "primary-isolation": CARELESS,
     "primary-freeze": UNFENCED,
     "new-address": UNRESOLVING,
     "controller-kill": CARELESS,
     "replica-absence": FORGETFUL,
+    "reboot": NOT_RESTARTED,
     "power-cut": CARELESS,
     "recreate": MISPLACED_VOLUME,
 }
@@ -57,7 +65,7 @@ def assert_row_is_true(assessment, failure):
     row, part = assessment.rows[failure], assessment.get_part(failure)
     truth = part.truth
     assert list_mismatches(part) == []
-    assert row.valid is not bool(truth.lost or truth.stuck)
+    assert row.valid is not bool(truth.lost or truth.stuck or truth.left_down)
     assert row.lost == len(truth.lost)
     assert row.not_recovered == [part.results.names[node] for node in truth.stuck]
     (cost,) = [cost for cost in part.results.availability if cost.ops]
@@ -111,15 +119,16 @@ def test_only_a_freeze_exposes_a_store_without_fencing(assessed):
 
 
 @pytest.mark.parametrize(
-    ("failure", "actions"),
+    ("store", "failure", "actions"),
     [
-        ("primary-kill", ["Set waits_for_replicas"]),
-        ("primary-isolation", ["Set waits_for_replicas"]),
-        ("power-cut", ["Set waits_for_replicas", "Set syncs"]),  # another node returns as the primary, so neither alone would do
+        (CARELESS, "primary-kill", ["Set waits_for_replicas"]),
+        (CARELESS, "primary-isolation", ["Set waits_for_replicas"]),
+        # Another node returns as the primary, so neither alone would do.
+        (FAILED_OVER, "power-cut", ["Set waits_for_replicas", "Set syncs"]),
     ],
 )
-def test_the_fix_is_the_setting_that_lost_the_writes(assessed, failure, actions):
-    assert [fix.action for fix in assessed(CARELESS).get_part(failure).results.fixes] == actions
+def test_the_fix_is_the_setting_that_lost_the_writes(assessed, store, failure, actions):
+    assert [fix.action for fix in assessed(store).get_part(failure).results.fixes] == actions
 
 
 def test_a_standby_that_never_serves_again_is_quoted_on_a_busy_machine(assessed):
@@ -156,8 +165,8 @@ def test_a_single_server_has_no_rows_for_others(assessed):
         assert_row_is_true(assessment, failure)
 
 
-def test_the_rows_of_two_shards_are_true(assessed):
-    assessment = assessed(SHARDED)
+def test_the_rows_of_two_shards_are_true(tmp_path):
+    assessment = assess(tmp_path, SHARDED, "--rate", str(2 * RATE))  # so that each shard's figures are as precise as those of one
     assert {"primary-kill", "primary-isolation"} <= set(list_failed(assessment))
     for failure in assessment.rows:
         assert_row_is_true(assessment, failure)

@@ -96,6 +96,8 @@ def _parse_answer(answer: Mapping[str, Any]) -> ProbeResult:
 
 TARGET_DEPENDENT_EFFECTS: Mapping[str, str] = {  # these depend on the target, not on the machine
     "address": "only in a copy of a Compose project, on Docker; a run shows whether it works",
+    "host-restart": "only on a copy of a Compose project: --compose FILE",
+    "process-crash": "only for containers with a restart policy; a run shows whether it works",
     "membership": "only for targets with membership changes (such as etcd); a run shows whether it works",
     "log_recycling": "only for targets that can recycle their log (PostgreSQL, Redis); a run shows whether it works",
     "recreation": "only on a copy of a Compose project: --compose FILE",

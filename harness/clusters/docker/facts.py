@@ -33,6 +33,7 @@ from splitbrain.harness.clusters.docker.images import helper_tag
 from splitbrain.harness.clusters.docker.storage import add_storage, probe_files
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.restarts import read_restart_policy
 
 TABLES = ("tcp", "tcp6")
 READ_TABLES_SCRIPT = """import glob, json, sys
@@ -119,6 +120,7 @@ def _container(node: Node, inspected: Mapping[str, Any], processes: Sequence[tup
         mount_sources={each["Destination"]: each.get("Name") or each.get("Source", "") for each in inspected.get("Mounts") or ()},
         state=str(state["Status"]),
         health=str((state.get("Health") or {}).get("Status") or ""),
+        has_restart_policy=read_restart_policy(inspected).is_set,
         no_restart=risks.breaks,
         on_restart=tuple(risks.changes),
         host_names=tuple(filter(None, [config.get("Hostname"), *aliases])),

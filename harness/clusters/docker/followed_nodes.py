@@ -8,6 +8,8 @@ import threading
 from collections.abc import Mapping, Sequence
 from typing import Any, cast
 
+import msgspec
+
 from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker.copies.editor import CopyEditor
 from splitbrain.harness.clusters.docker.copies.mover import CopyMover
@@ -26,6 +28,7 @@ from splitbrain.harness.core.protocols.cluster import (
 )
 from splitbrain.harness.core.protocols.node_changes import Basis
 from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.restarts import POLICIES_EVENT
 
 
 class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
@@ -81,6 +84,10 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
     def get_stop_grace_s(self, node: str) -> float | None:
         """Return the container's `stop_grace_period`, or None if it has none."""
         return self._containers.snapshots[node].stop_grace_s
+
+    async def _record_policies(self) -> None:
+        if self.restarter is not None:
+            self.spec.emit(POLICIES_EVENT, msgspec.to_builtins(await self.restarter.describe_host()))
 
     async def _record_health(self) -> None:
         if self.spec.attach:

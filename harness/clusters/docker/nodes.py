@@ -252,14 +252,14 @@ class NodeContainers:
         snapshot = self.inspect(node)
         if not snapshot.running:
             return
-        self._count_signals(node, snapshot, 1)
+        self.count_signals(node, snapshot, 1)
         with self._engine.translate_errors(f"killing {node.name}"):
             try:
                 if snapshot.paused:
                     self._engine.api.unpause(snapshot.container)
                 self._engine.api.kill(snapshot.container, "SIGKILL")
             except APIError as error:
-                self._count_signals(node, snapshot, -1)
+                self.count_signals(node, snapshot, -1)
                 if error.status_code != 409:  # it ended by itself just before
                     raise
             with contextlib.suppress(NotFound):
@@ -272,14 +272,14 @@ class NodeContainers:
         snapshot = self.inspect(node)
         if not snapshot.running:
             return True
-        self._count_signals(node, snapshot, 1)
+        self.count_signals(node, snapshot, 1)
         api = self._engine.api
         with self._engine.translate_errors(f"stopping {node.name}"):
             signal = api.inspect_container(snapshot.container)["Config"].get("StopSignal") or "SIGTERM"
             try:
                 api.kill(snapshot.container, signal)
             except APIError as error:
-                self._count_signals(node, snapshot, -1)
+                self.count_signals(node, snapshot, -1)
                 if error.status_code != 409:  # it ended by itself just before
                     raise
                 return True
@@ -295,7 +295,7 @@ class NodeContainers:
                 api.stop(snapshot.container, timeout=0)  # a restart policy may have restarted it; this keeps it down
         return True
 
-    def _count_signals(self, node: Node, snapshot: ContainerSnapshot, change: int) -> None:
+    def count_signals(self, node: Node, snapshot: ContainerSnapshot, change: int) -> None:
         """Add or withdraw a signal. However many one start gets, only one exit is expected: a second would hide the next crash."""
         key = (node.name, snapshot.started)
         with self._signals_lock:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from splitbrain.harness.core.failures.absence import outlast_log
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
 from splitbrain.harness.core.failures.new_address import explain_no_move, move_primary
+from splitbrain.harness.core.failures.restarts import crash_primary, explain_no_policy
 from splitbrain.harness.core.failures.steps import (
     ABSENCE_S,
     RESTART_S,
@@ -54,6 +55,19 @@ FAILURES = (
         must_be_named=False,
         spoils_copy=False,
         expects=Expectation.TAKEOVER,
+        loses_by=("replica-crash",),
+        loses_unreplaced_by=("crash",),
+    ),
+    Failure(
+        name="primary-crash",
+        says="{primary} crashes",
+        manual="The primary's process dies, and its [restart policy](#reboots-and-crashes) brings it back at once. It needs such a policy.",
+        steps=crash_primary,
+        needs=(explain_no_policy,),
+        copy_only="",
+        must_be_named=True,
+        spoils_copy=False,
+        expects=Expectation.RESTART,
         loses_by=("replica-crash",),
         loses_unreplaced_by=("crash",),
     ),
@@ -123,6 +137,19 @@ FAILURES = (
         spoils_copy=False,
         expects=Expectation.NO_OUTAGE,
         loses_by=("replica-crash",),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
+        name="reboot",
+        says="the host reboots",
+        manual="All containers are stopped cleanly. Only [what Docker would start](#reboots-and-crashes) is started, all at once.",
+        steps=lambda layout: [{"fault": "host_restart", "target": "all", "for": RESTART_S}],
+        needs=(),
+        copy_only="it stops the whole project, so it needs a copy: --compose FILE",
+        must_be_named=True,
+        spoils_copy=True,
+        expects=Expectation.RETURN,
+        loses_by=(),
         loses_unreplaced_by=(),
     ),
     Failure(

@@ -21,6 +21,7 @@ class Expectation(Enum):
     NO_OUTAGE = auto()  # it goes on serving
     TAKEOVER = auto()  # another node replaces the primary, if the system fails over at all
     RETURN = auto()  # no node is left to serve, and all come back
+    RESTART = auto()  # Docker brings the node back, and it serves again without anybody's help
     RECOVERY = auto()  # it may fail over or stop serving, and serves again afterwards
 
 

@@ -14,6 +14,7 @@ class Layout(NamedTuple):
     fails_over  something should replace a failed primary
     has_front   the load goes through another container: an application or a proxy
     without_data  the containers that a selector would take for replicas, although they store nothing
+    has_restart_policy  Docker restarts the primary after a crash
     controller  the container that chooses the primaries, if it is none itself
     addressing  whether the primary can get another address
     no_recycling  why its primary cannot be made to drop the log that an absent replica needs, or ""
@@ -28,6 +29,7 @@ class Layout(NamedTuple):
     controller: str = ""
     addressing: Addressing = Addressing()
     no_recycling: str = ""
+    has_restart_policy: bool = False
 
     @property
     def has_replicas(self) -> bool:

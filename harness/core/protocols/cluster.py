@@ -26,6 +26,7 @@ from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanis
 from splitbrain.harness.core.protocols.node_changes import Basis, NodeEditor
 from splitbrain.harness.core.protocols.optional import Defaults
 from splitbrain.harness.core.protocols.recreation import Recreator
+from splitbrain.harness.core.protocols.restarts import Restarter
 from splitbrain.harness.core.protocols.target import Node, Target
 
 Emit = Callable[[str, Mapping[str, Any]], None]  # (kind of event, its fields): appends it to events.jsonl with the time
@@ -194,6 +195,7 @@ class ClusterDefaults(Defaults, Protocol):
     recreator: Recreator | None = None  # only a disposable copy has one
     editor: NodeEditor | None = None  # only a disposable copy has one
     mover: AddressMover | None = None  # likewise
+    restarter: Restarter | None = None  # only containers that a run has attached to have restart policies
     is_hurried: bool = False  # set by an interrupted run on a copy: `down` then waits for nothing to recover
     needs_tidying: bool = True  # cleared by an attached run that ends before its first write
     needs_application_tidying: bool = False  # set before the first write through `ClusterSpec.application`

@@ -41,6 +41,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     networks   network name -> its address there
     volumes    the paths at which volumes and host folders are mounted
     state      running, exited, ...; `health` is the result of its health check, "" without one
+    has_restart_policy  Docker starts it again after a crash
     no_restart why it would not come back after a kill; "" if its settings give no such reason
     on_restart one sentence for each thing that a restart changes for its owner
     sidecars   the other containers of its pod
@@ -69,6 +70,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     volumes: tuple[str, ...] = ()
     state: str = "running"
     health: str = ""
+    has_restart_policy: bool = False
     no_restart: str = ""
     on_restart: tuple[str, ...] = ()
     sidecars: tuple[Container, ...] = ()

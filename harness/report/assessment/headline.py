@@ -28,6 +28,7 @@ HARMS = {
     LOST_WRITE: "loses writes",
     CRASH: "crashes",
     NOT_RECOVERED: "does not recover",
+    "stays-down": "has a service that stays down",
     "duplicate-element": "stores writes twice",
     "stale-read": "returns stale data",
     "G1a": "shows writes that it then rolls back",

@@ -22,12 +22,14 @@ from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.fixes import Change, Fix, Override
 from splitbrain.harness.core.masking import MASK
 from splitbrain.harness.core.protocols.copies import CopySource
+from splitbrain.harness.core.restarts import RESTART_PROGRAM
 from splitbrain.harness.run.overrides.base_backup import guard_base_backup
 from splitbrain.harness.run.overrides.command import format_command
 from splitbrain.harness.run.overrides.flags import set_by_flags
 from splitbrain.harness.run.overrides.kafka import set_in_kafka
 from splitbrain.harness.run.overrides.nats import set_in_jetstream
 from splitbrain.harness.run.overrides.patroni import set_in_patroni
+from splitbrain.harness.run.overrides.restart_policy import set_restart_policy
 from splitbrain.harness.run.overrides.services import Service, Unwritable, name_file, read_document, read_service
 from splitbrain.harness.run.overrides.volumes import mount_volumes
 from splitbrain.harness.store.events import read_events
@@ -44,7 +46,7 @@ class _Edit(NamedTuple):
     """A change to one service."""
 
     service: str
-    launch: ServiceLaunch
+    launch: ServiceLaunch | None
     change: Change
 
 
@@ -117,6 +119,8 @@ def _list_edits(fix: Fix, events: Events) -> list[_Edit]:
         raise Unwritable("Splitbrain cannot write this setting")
     if fix.change.obstacle:
         raise Unwritable(fix.change.obstacle)
+    if fix.change.program == RESTART_PROGRAM:
+        return _list_policy_edits(fix.change)
     launches = msgspec.convert(events.get(LAUNCHES_EVENT, {}).get("nodes", {}), dict[str, ServiceLaunch])
     if not fix.nodes or not launches.keys() >= set(fix.nodes):
         raise Unwritable("Docker did not tell how the containers were started")
@@ -129,16 +133,23 @@ def _list_edits(fix: Fix, events: Events) -> list[_Edit]:
     return [_Edit(launches[node].service, launches[node], fix.change) for node in nodes]
 
 
+def _list_policy_edits(change: Change) -> list[_Edit]:
+    """A restart policy depends on no launch, and its service need not be a node."""
+    assignments = (setting.rpartition("=") for setting in change.settings)
+    return [_Edit(service, None, Change(RESTART_PROGRAM, (policy,))) for service, _, policy in assignments]
+
+
 def _apply(source: CopySource, edits: Sequence[_Edit]) -> list[Service]:
     """Return the services with all these edits."""
     services = []
-    for name, launch in {edit.service: edit.launch for edit in edits}.items():
+    launches = {edit.service: edit.launch for edit in edits if edit.launch is not None}
+    for name in dict.fromkeys(edit.service for edit in edits):
         settings: dict[str, list[str]] = {}
         for edit in edits:
             if edit.service == name:
                 settings.setdefault(edit.change.program, []).extend(edit.change.settings)
         try:
-            service = read_service(name, source, launch)
+            service = read_service(name, source, launches.get(name, ServiceLaunch(name)))
             for program, assignments in settings.items():
                 _configure(service, program, list(dict.fromkeys(assignments)))
         except SplitbrainError as error:
@@ -153,6 +164,8 @@ def _apply(source: CopySource, edits: Sequence[_Edit]) -> list[Service]:
 def _configure(service: Service, program: str, settings: Sequence[str]) -> None:
     if program == "patroni":
         set_in_patroni(service, settings)
+    elif program == RESTART_PROGRAM:
+        set_restart_policy(service, settings[-1])
     elif program == "kafka":
         set_in_kafka(service, settings)
     elif program == "nats":

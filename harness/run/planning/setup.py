@@ -152,6 +152,7 @@ class Setup(NamedTuple):
             admission.controller,
             addressing=admission.addressing,
             no_recycling=self.target.explain_no_recycling(),
+            has_restart_policy=admission.has_restart_policy,
         )
 
     def design_failure(self) -> Design:

@@ -14,8 +14,9 @@ from splitbrain.harness.core.fault_gate import Clearance, format_warnings
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.store.events import EventLog
 
+_REBUILDING_EFFECTS = {"version", "membership", "address", "recreation"}
 # No borrowed system has these.
-EFFECTS_NEEDING_OWN_NODES = (EFFECTS_NEEDING_VOLUME - {"disk:slow"}) | {"version", "membership", "address", "log_recycling", "recreation"}
+EFFECTS_NEEDING_OWN_NODES = (EFFECTS_NEEDING_VOLUME - {"disk:slow"}) | _REBUILDING_EFFECTS | {"log_recycling", "host-restart"}
 
 
 def confirm_named_faults(setup: Setup, confirmed: bool) -> Setup:

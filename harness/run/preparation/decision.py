@@ -178,6 +178,7 @@ def _admit(request: Request, facts: Facts, system: SystemReport | None) -> Admis
     admission = msgspec.structs.replace(
         plan.admission,
         confirmed=request.confirmed,
+        has_restart_policy=_has_restart_policy(facts, system),
         hazards=_assess_hazards(facts, system),
     )
     if not plan.is_borrowed:
@@ -197,6 +198,16 @@ def _admit(request: Request, facts: Facts, system: SystemReport | None) -> Admis
         controller=system.controller,
         roles=tuple(row.role for row in system.list_data_nodes()),
     )
+
+
+def _has_restart_policy(facts: Facts, system: SystemReport | None) -> bool:
+    """If no survey has found a system, any container may be its server, and only the attempt can tell."""
+    restarted = {container.name for container in facts.project.containers.values() if container.has_restart_policy}
+    if system is None:
+        return bool(restarted)
+    rows = system.list_data_nodes()
+    primaries = [row for row in rows if "primary" in row.role.split()]
+    return all(row.name in restarted for row in primaries or rows)
 
 
 def _choose_topology(request: Request, facts: Facts, system: SystemReport) -> Topology | None:

@@ -24,6 +24,8 @@ UNSURVIVABLE_FAULTS = {
     "chunks",
     "compose_down",
     "truncate",
+    "host_restart",
+    "process_crash",
     "upgrade",
     "membership",
     "dns",

@@ -66,10 +66,10 @@ def list_startable(services: Model, states: States) -> list[str]:
     def is_met(other: str, dependency: Model) -> bool:
         return other not in unstarted and all(_meets_condition(state, dependency) for state in states.get(other, ()))
 
-    return [name for name in unstarted if all(is_met(*each) for each in _list_dependencies(services[name]).items())]
+    return [name for name in unstarted if all(is_met(*each) for each in list_dependencies(services[name]).items())]
 
 
-def _list_dependencies(service: Model) -> Model:
+def list_dependencies(service: Model) -> Model:
     """Return `depends_on` with the dependencies that other keys imply, which Compose 1 does not spell out."""
     implied = [other for _, other in list_needed_services(service)]
     implied += [link.partition(":")[0] for link in service.get("links", ())]

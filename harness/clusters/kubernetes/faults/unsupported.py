@@ -15,6 +15,8 @@ UNSUPPORTED_EFFECTS = {
     "disk:full": _NO_OWN_DISK,
     "disk:slow": "it needs to write to the node's control groups, which the agent pod does not mount",
     "disk:damage": "damage to a persistent volume cannot be undone, and other pods may use the volume",
+    "host-restart": "it plays Docker's restart policies, and pods have none",
+    "process-crash": "it plays Docker's restart policies; in a pod, use kill",
     "clock:real": "it would set the clock of the Kubernetes node, which all its pods share; remove real = true",
     "log_recycling": "it could cost a replica its log for good",
     "address": "Kubernetes chooses the addresses of pods; `delete` usually gives a new one",

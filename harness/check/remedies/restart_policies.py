@@ -1,0 +1,55 @@
+"""Names the restart policy that would bring back what Docker leaves down."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from splitbrain.harness.core.fixes import Change, Fix
+from splitbrain.harness.core.restarts import ANY_EXIT, RESTART_PROGRAM, Host
+
+MECHANISM = "restart-policy"
+POLICY = "unless-stopped"
+
+
+def suggest_policy(host: Host, cause: str = "") -> Fix | None:
+    """Return the fix for all needed containers that Docker may leave down, or None if there are none.
+
+    Without a `cause` it describes their policies, so that all runs on a project give the same one.
+    """
+    weak = [name for name in host.list_needed() if not host.containers[name].policy.is_permanent]
+    if not weak:
+        return None
+    says = cause or _describe_policies(host, weak)
+    if not all(host.containers[name].service for name in weak):
+        action = f"Run docker update --restart {POLICY} {' '.join(weak)}"
+        return Fix(says, action, MECHANISM, change=Change(obstacle="not all of these containers belong to a Compose project"))
+    containers = [host.containers[name] for name in weak]
+    settings = tuple(sorted({f"{each.service}={ANY_EXIT if each.is_in_deploy else POLICY}" for each in containers}))
+    return Fix(says, _describe_action(host, weak), MECHANISM, change=Change(RESTART_PROGRAM, settings))
+
+
+def describe_missing_policy(services: Sequence[str]) -> str:
+    """Say that these services have no policy."""
+    return f"{', '.join(services)} {'has' if len(services) == 1 else 'have'} no restart policy"
+
+
+def _describe_policies(host: Host, weak: Sequence[str]) -> str:
+    without = host.name_services(name for name in weak if not host.containers[name].policy.is_set)
+    on_failure = host.name_services(name for name in weak if host.containers[name].policy.is_set)
+    clauses = []
+    if without:
+        clauses.append(f"{describe_missing_policy(without)}, so a crash or a reboot leaves {'it' if len(without) == 1 else 'them'} down")
+    if on_failure:
+        clauses.append(f"on-failure does not always start {', '.join(on_failure)} again")
+    return "; ".join(clauses)
+
+
+def _describe_action(host: Host, weak: Sequence[str]) -> str:
+    plain = host.name_services(name for name in weak if not host.containers[name].is_in_deploy)
+    in_deploy = host.name_services(name for name in weak if host.containers[name].is_in_deploy)
+    changes = []
+    if plain:
+        changes.append(f"restart: {POLICY} on {', '.join(plain)}")
+    if in_deploy:
+        changes.append(f"deploy.restart_policy to condition: any, without max_attempts, on {', '.join(in_deploy)}")
+    return f"Set {', and '.join(changes)}"

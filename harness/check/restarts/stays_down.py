@@ -1,0 +1,154 @@
+"""Judges a reboot: `stays-down` is a needed service that Docker alone did not bring back.
+
+A project that has restart policies has asked to come back, so there it is an anomaly. One without any has not. It only pays a cost, which
+fails under --max-outage, since that outage would never end. `Host.list_needed` says which services are needed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.remedies.restart_policies import describe_missing_policy, suggest_policy
+from splitbrain.harness.check.restarts.left_down import Events, add_cure, note_left_down
+from splitbrain.harness.core.overload import OVERLOAD_HINT, measure_overload_s
+from splitbrain.harness.core.restarts import BOOT_EVENT, STAYS_DOWN, Absentee, Boot, Fate, Host
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.store.results import Results
+
+UNDECIDED_HINT = "read its log; if it is only slow, allow more time: -o ready_timeout=SECONDS"
+
+
+class Absence(NamedTuple):
+    """A needed container that was not up after a boot, and why, in words."""
+
+    host: Host
+    container: str
+    service: str
+    cause: str
+    is_certain: bool
+
+
+def check_reboots(context: CheckContext) -> dict[str, Verdict]:
+    """Return the verdict on a run's reboots, under its name. A run without one has none."""
+    boots = _read_boots(context.events)
+    if not boots:
+        return {}
+    absences = list(_list_absences(boots))
+    failing = {each.service: each for each in absences if each.is_certain and (each.host.has_policies or context.max_outage)}
+    if failing:
+        anomalies = [_make_anomaly(absence) for absence in failing.values()]
+        return {STAYS_DOWN: Verdict(False, anomalies=anomalies, counts={STAYS_DOWN: len(anomalies)})}
+    if doubtful := [absence for absence in absences if not absence.is_certain]:
+        headline = f"nothing shows whether {doubtful[0].service} comes back after a reboot"
+        return {STAYS_DOWN: Verdict("unknown", reasons=[Reason("recovery-undecided", headline, doubtful[0].cause, UNDECIDED_HINT)])}
+    # A busy machine spaces the retries out, so they last longer than they would on the user's.
+    if escapes := list(_describe_escapes(_read_boots(_select_overloaded(context.events)))):
+        headline = "the machine was too busy to show whether the retries of a restart policy suffice"
+        return {STAYS_DOWN: Verdict("unknown", reasons=[Reason("recovery-undecided", headline, escapes[0], OVERLOAD_HINT)])}
+    return {STAYS_DOWN: Verdict(True)}
+
+
+def explain_reboots(results: Results, context: CheckContext) -> None:
+    """Add what the reboots left down to the results, with a fix if that is a finding, and otherwise with a cure."""
+    boots = _read_boots(context.events)
+    results.warnings += dict.fromkeys(_describe_unneeded(boots))
+    if results.valid is not True and STAYS_DOWN not in results.broken:
+        results.warnings += dict.fromkeys(_describe_moves(boots))
+    absences = [absence for absence in _list_absences(boots) if absence.is_certain]
+    if not absences:
+        _explain_escapes(results, boots)
+        return
+    host = absences[0].host
+    note_left_down(results, host, [absence.container for absence in absences if absence.host is host], context.servers)
+    if STAYS_DOWN not in results.broken:
+        add_cure(results, host)
+    elif fix := suggest_policy(host, _join_causes(absences)):
+        results.fixes.append(fix)
+
+
+def _explain_escapes(results: Results, boots: Sequence[Boot]) -> None:
+    if escapes := list(_describe_escapes(boots)):
+        results.warnings += [f"{escape}, so a slower start of what it needs would leave it down" for escape in escapes]
+        add_cure(results, boots[0].host)
+
+
+def _describe_escapes(boots: Sequence[Boot]) -> Iterator[str]:
+    for boot in boots:
+        for name, policy in boot.retried.items():
+            (service,) = boot.host.name_services([name])
+            yield f"{service} needed {policy.retries} of its {format_count(policy.max_retries, 'retry', 'retries')} after the reboot"
+
+
+def _select_overloaded(events: Events) -> Events:
+    """Return the events of the boots during which the machine was overloaded."""
+    boots = (event for event in events if event["event"] == BOOT_EVENT)
+    return [boot for boot in boots if measure_overload_s(events, boot["time"] - boot["took_s"] * 1e9, boot["time"])]
+
+
+def _read_boots(events: Events) -> list[Boot]:
+    return [msgspec.convert(event, Boot) for event in events if event["event"] == BOOT_EVENT]
+
+
+def _list_absences(boots: Sequence[Boot]) -> Iterator[Absence]:
+    for boot in boots:
+        for name in boot.host.list_needed():
+            absentee = boot.absent.get(name)
+            if absentee is not None and absentee.fate is not Fate.FINISHED:
+                (service,) = boot.host.name_services([name])
+                cause = _describe_cause(boot.host, service, absentee)
+                yield Absence(boot.host, name, service, cause, absentee.fate is not Fate.UNDECIDED)
+
+
+def _describe_cause(host: Host, service: str, absentee: Absentee) -> str:
+    policy = absentee.policy
+    if absentee.fate is Fate.UNDECIDED:
+        return f"{service} {absentee.says}"
+    if not policy.is_set:
+        return describe_missing_policy([service])
+    if absentee.code == 0:
+        when = "at the shutdown" if absentee.fate is Fate.NOT_STARTED else "after the boot"
+        return f"on-failure does not restart {service}, which exited with 0 {when}"
+    retries = format_count(policy.max_retries, "retry", "retries")
+    if absentee.fate is Fate.NOT_STARTED:
+        return f"{service} had already spent its {retries}"
+    if awaited := host.name_services(absentee.awaited):
+        return f"{service} spent its {retries} before {', '.join(awaited)} {'was' if len(awaited) == 1 else 'were'} ready"
+    return f"{service} spent its {retries}, and last exited with {absentee.code}"
+
+
+def _join_causes(absences: Sequence[Absence]) -> str:
+    """Return the causes in one sentence, in which the services without a policy share a clause."""
+    with_policy = [each for each in absences if each.host.containers[each.container].policy.is_set]
+    without = sorted({each.service for each in absences if each not in with_policy})
+    causes = [describe_missing_policy(without)] if without else []
+    return "; ".join(dict.fromkeys([*causes, *(each.cause for each in with_policy)]))
+
+
+def _make_anomaly(absence: Absence) -> Anomaly:
+    message = f"{absence.service} stays down after a reboot: {absence.cause}"
+    if not absence.host.has_policies:
+        message += ", so the outage would outlast any --max-outage"
+    return Anomaly(STAYS_DOWN, message, witness={"service": absence.service, "says": absence.cause})
+
+
+def _describe_unneeded(boots: Sequence[Boot]) -> Iterator[str]:
+    """Yield a warning for the services that stay down without being needed. The user may need them all the same."""
+    for boot in boots:
+        needed = boot.host.list_needed()
+        if services := boot.host.name_services(name for name in boot.absent if name not in needed):
+            yield f"a reboot leaves {', '.join(services)} down, for lack of a restart policy; that fails nothing that was tested"
+
+
+def _describe_moves(boots: Sequence[Boot]) -> Iterator[str]:
+    """Yield a warning for the tested services that got other addresses, which may be why the system did not recover."""
+    for boot in boots:
+        if services := boot.host.name_services(name for name in boot.moved if boot.host.containers[name].is_tested):
+            yield (
+                f"the reboot changed the addresses of {', '.join(services)}, since Docker assigns them in the order of the starts; "
+                "whatever remembers one needs a host name instead, or the service an ipv4_address"
+            )
