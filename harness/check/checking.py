@@ -254,6 +254,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     from splitbrain.harness.check.explanations.behind import explain_application
     from splitbrain.harness.check.explanations.unreached import list_unreached
     from splitbrain.harness.check.known.known_findings import match_known_finding, summarize_settings
+    from splitbrain.harness.check.remedies.failovers import add_failover_advice
     from splitbrain.harness.check.remedies.fixes import list_standing_risks, select_fixes
     from splitbrain.harness.check.remedies.volumes import add_volume_fixes
     from splitbrain.harness.check.restarts.left_down import add_left_down
@@ -310,6 +311,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
         results.fixes = select_fixes(case, results)
         add_volume_fixes(context.events, results)
         results.fixes += select_address_fixes(context.events, results.broken, has_other_fix=bool(results.fixes))
+        add_failover_advice(case, read_plan(folder / "plan.toml"), results)
     with _note_if_fails("the summary of the anomalies", results.incomplete):
         explain_row_anomalies(results)
     with _note_if_fails("the comparison with the restart policies", results.incomplete):

@@ -74,6 +74,7 @@ FINAL_READ_ANOMALIES = (
     "majority-outage",
     "replicas-differ",
     "two-primaries",
+    "no-failover",
 )  # only the check of a complete run reveals these, so their runs must not stop early
 CONFIRMATION_RUNS = 5  # runs that the final rate is based on
 RELATIVE_MISSES, FLAKY_MISSES = 2, 4  # runs without the anomaly that reject a relative case; the latter if it has been missed before

@@ -28,7 +28,15 @@ SEVERITY_ORDER = ("lost-write", "lost-update", "dirty-update", "G1a", "G0", "dup
 SEARCH_TYPES = frozenset({"nonlinearizable", "nonsequential", "nonserializable", "not-snapshot-isolated"})  # reported once per object
 STALE_READ_TYPES = frozenset({"stale-read", "nonlinearizable"})  # types about stale reads, if these are not allowed
 # These types break no consistency model. They come after all others, in this order.
-RECOVERY_TYPES = ("not-recovered", "two-primaries", "replicas-differ", "outage-too-long", "majority-outage", "latency-too-high")
+RECOVERY_TYPES = (
+    "not-recovered",
+    "no-failover",
+    "two-primaries",
+    "replicas-differ",
+    "outage-too-long",
+    "majority-outage",
+    "latency-too-high",
+)
 MAX_HEADLINE_FAULTS = 2  # more overlapping ones could only be counted, which would say nothing
 STORED_MARGIN_S = 2.0  # how far from a fault earlier releases allowed the last lost write to be
 COUNTED_WRITES = ("adds", "appends", "sends")  # values of `AtEnd.of` whose items are one write each

@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from splitbrain.harness.core.addressing import Addressing
+from splitbrain.harness.core.coordination import Coordination
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.node_roles import Topology
 
@@ -27,6 +28,7 @@ class Admission(msgspec.Struct, frozen=True):
     without_data        the containers that `topology` counts as data nodes, although the survey has found that they store nothing
     controller          the container of `Survey.controller`
     addressing          whether the primary of a copy can get another address
+    coordination        that of the survey, with the names of containers
     untraced            how a start under the tracer has failed, so that this run does without it
     """
 
@@ -46,3 +48,4 @@ class Admission(msgspec.Struct, frozen=True):
     controller: str = ""
     addressing: Addressing = Addressing()
     untraced: str = ""
+    coordination: Coordination = Coordination()

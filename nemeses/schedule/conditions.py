@@ -10,6 +10,7 @@ node is primary, which nodes serve). So whole schedules can be tested in simulat
     heal                          the fault of any line starts being undone
     node ready n2                 n2 serves again
     snapshot-taken                a node logs a text that the target's `snapshot_logs` names
+    row-decided                   only in an assessment's own steps: the run has seen what the row waits for
     writes acknowledged > 100     more than 100 "write" operations ended as ok ("failed": fail, "unknown": info; "ops": any f),
                                   counted from the start of the fault phase (`when`) or of the fault (`until`)
     ... since NAME begins         counted from that event instead, each time it happens
@@ -24,6 +25,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.core.aliases import Aliases, resolve_name
+from splitbrain.harness.core.coordination import ROW_DECIDED
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import FAIL, INFO, OK, Op
 from splitbrain.harness.core.protocols.points import Point, RareCall
@@ -31,7 +33,7 @@ from splitbrain.harness.core.protocols.schedule import SNAPSHOT_TAKEN
 
 OUTCOMES = {"acknowledged": OK, "failed": FAIL, "unknown": INFO}
 ANY_OPERATION = "ops"
-FACTS = ("ready", "primary-changed", SNAPSHOT_TAKEN)  # the events that the run has to poll the cluster for
+FACTS = ("ready", "primary-changed", SNAPSHOT_TAKEN, ROW_DECIDED)  # the events that the run has to poll the cluster for
 _COUNT = re.compile(r"([\w-]+) (acknowledged|failed|unknown) (>=?) (\d{1,9})(?: since (.+))?")
 _LINE = re.compile(r"(?:line (\d{1,5})|([A-Za-z][\w-]*)) (begins|heals|ends|done)")
 _READY = re.compile(r"node ready (\S+)")
@@ -107,7 +109,7 @@ def parse_condition(
 def _parse_event(normalized: str, location: str, line_indexes: Mapping[str, int], line_count: int, nodes: Sequence[str]) -> ScheduleEvent:
     if normalized in ("primary-changed", "primary changed"):
         return ScheduleEvent("primary-changed")
-    if normalized in ("heal", SNAPSHOT_TAKEN):
+    if normalized in ("heal", SNAPSHOT_TAKEN, ROW_DECIDED):
         return ScheduleEvent(normalized)
     if match := _READY.fullmatch(normalized):
         if nodes and match[1] not in nodes:

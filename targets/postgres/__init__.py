@@ -37,6 +37,7 @@ from splitbrain.targets.postgres.client import NEXT_ID_SQL, PostgresClient
 from splitbrain.targets.postgres.connection import PORT, load_library
 from splitbrain.targets.postgres.dialect import DIALECT, FIRST_VERSIONS
 from splitbrain.targets.postgres.isolation import PostgresAdapter
+from splitbrain.targets.postgres.patroni_failover import Patroni, inspect_patroni
 from splitbrain.targets.postgres.promises import PROMISES
 from splitbrain.targets.postgres.streaming import is_primary_or_streaming
 from splitbrain.targets.postgres.url import read_postgres_url
@@ -141,6 +142,10 @@ class Postgres(SqlDatabase):
             async with topology.connect(self.access(node, site, scale_limit(TIDY_TIMEOUT_S))) as connection:
                 self._prefix_format = await tables.choose_prefix(connection, "{}")
         return survey
+
+    async def inspect_failover_manager(self, site: Site) -> Patroni | None:
+        """Return the cluster's Patroni, if it has one that answers."""
+        return await inspect_patroni(site)
 
     def unpromised(self) -> Mapping[str, str]:
         """Return the faults that crash a server, if the tables are unlogged."""

@@ -12,6 +12,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
+from splitbrain.harness.core.coordination import Coordination
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
@@ -128,6 +129,7 @@ async def inspect_postgres(site: Site, options: Mapping[str, Any]) -> Survey:
         fails_over=bool(manager.name),
         schedule="abandoned-primary" if tests_failover else "",
         manager=manager.title,
+        coordination=Coordination(manager=manager.title, usual_manager="Patroni"),
     )
     if not is_by_url(options):
         absent = list_absent_members(manager.members, nodes) or await _find_absent_peers(nodes, primaries, site, options)

@@ -41,6 +41,7 @@ from splitbrain.targets.redis.connection import DOCS_URL, RedisConnection, load_
 from splitbrain.targets.redis.forgotten import FORGOTTEN, find_forgotten_primaries
 from splitbrain.targets.redis.maintenance import rewrite_data_file
 from splitbrain.targets.redis.preflight import check_permissions, inspect_redis
+from splitbrain.targets.redis.sentinels import Sentinels, inspect_sentinels
 from splitbrain.targets.redis.slots import ClusterClient, find_primary_of, find_shards
 from splitbrain.targets.redis.url import read_redis_url
 from splitbrain.targets.tls import TLS_OPTIONS
@@ -186,6 +187,10 @@ class Redis(Database):
     async def read_standing_risks(self, access: Access) -> Sequence[Risk]:
         """Return the risks of eviction, of slow name lookups, and of the container's memory limit."""
         return [*await standing_risks.read_standing_risks(access), *await super().read_standing_risks(access)]
+
+    async def inspect_failover_manager(self, site: Site) -> Sentinels | None:
+        """Return the Sentinels, if there are any."""
+        return await inspect_sentinels(site, self.opt)
 
     async def set_up(self, site: Site) -> None:
         """Find the shards of a Redis Cluster."""

@@ -24,6 +24,7 @@ from splitbrain.targets.redis import members
 from splitbrain.targets.redis.connection import RedisConnection
 from splitbrain.targets.redis.memory import EVICT_HINT, Memory, assess_memory
 from splitbrain.targets.redis.reach import ServerFacts, add_reach, read_facts
+from splitbrain.targets.redis.sentinels import ELECTION_S, describe_coordination
 from splitbrain.targets.redis.slots import read_slots
 from splitbrain.targets.redis.topology import (
     KEY_PREFIX,
@@ -39,7 +40,6 @@ from splitbrain.targets.redis.topology import (
 )
 
 QUERY_TIMEOUT_S, WRITE_SAMPLE_S = 3.0, 1.0
-ELECTION_S = 2.0  # after Sentinels agree that the primary is down; measured: 1.3 to 1.8 s
 DEFAULT_NODE_TIMEOUT_MS = 15_000  # Redis's default for cluster-node-timeout
 LOGIN_HINT = "export REDIS_PASSWORD=…; add -o user=NAME -o password=env:REDIS_PASSWORD"
 UNTRIED = "whether user {} may write and remove the keys; that needs ACL DRYRUN, but a run checks it before its first write"
@@ -74,7 +74,7 @@ async def inspect_redis(site: Site, options: Mapping[str, Any]) -> Survey:
     if key_count:
         destructive = await _find_temporary_persistence(candidates, site, options, infos) | destructive
     survey = _build_survey(infos, key_count, destructive, down_ms, _find_problem(site, infos, primaries, sentinel_views))
-    survey = survey._replace(manager="Sentinel" if has_sentinels else "")
+    survey = survey._replace(manager="Sentinel" if has_sentinels else "", coordination=describe_coordination(site, options))
     if not is_by_url(options):
         monitored_name = next((each["name"] for each in sentinel_views.values() if each), "")
         absent = await members.find_absent_servers(site, options, infos, monitored_name)

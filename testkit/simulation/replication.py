@@ -85,7 +85,7 @@ class Shard:
             self._replicate(primary, 0.0 if self._store.waits_for_replicas else COPY_LAG_S)
         for server in filter(self._conditions.is_awake, self.servers):
             server.synced = max(server.synced, self._count_older(server.log, SYNC_LAG_S))
-        if self._store.fails_over and len(self.servers) > 1:
+        if self._store.fails_over and self._store.promotes and len(self.servers) > 1:
             self._hold_election()
         elif not (first := self.servers[0]).leads and self._conditions.is_awake(first):
             self._appoint(first, [first], self._list_recent_faults(first.heard_at))
@@ -107,10 +107,13 @@ class Shard:
         peers = self._list_peers(primary)
         latest_term = max(peer.term for peer in peers)
         primary.outdated_s = primary.outdated_s + tick_s if latest_term > primary.term else 0.0
-        primary.alone_s = 0.0 if self._is_majority(peers) else primary.alone_s + tick_s
-        has_lost_lease = self._store.steps_down and self._store.fails_over and primary.alone_s >= LEASE_S
+        primary.alone_s = 0.0 if self._is_majority(peers) and self._holds_lease(primary) else primary.alone_s + tick_s
+        has_lost_lease = self._store.steps_down and self._store.fails_over and self._store.promotes and primary.alone_s >= LEASE_S
         if has_lost_lease or primary.outdated_s >= NEWS_LAG_S:
             primary.leads, primary.term = False, latest_term
+
+    def _holds_lease(self, primary: Server) -> bool:
+        return self._controller is None or self._store.outlasts_controller or self._conditions.can_talk(primary, self._controller)
 
     def _replicate(self, primary: Server, lag_s: float) -> None:
         primary.heard_at = self._conditions.now
@@ -135,8 +138,8 @@ class Shard:
 
     def _hold_election(self) -> None:
         """Elect the most current of a majority that has not heard from a primary for long enough."""
-        now = self._conditions.now
-        waiting = [server for server in self.servers if not server.leads and now - server.heard_at >= FAILOVER_S]
+        now, patience_s = self._conditions.now, FAILOVER_S + self._store.election_delay_s
+        waiting = [server for server in self.servers if not server.leads and now - server.heard_at >= patience_s]
         for candidate in waiting:
             if self._controller is not None and not self._conditions.can_talk(candidate, self._controller):
                 continue

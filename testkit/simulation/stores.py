@@ -30,6 +30,11 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     fences         a server refuses the writes of a deposed primary
     keeps_primary  a controller that has restarted leaves the primary alone; otherwise it appoints another at once
     follows_names  the others find a server at a new address; otherwise they go on calling the old one
+    trusts_primary  likewise for a controller that was cut off
+    outlasts_controller  a primary keeps its role without the controller
+    promotes       the controller lets a follower replace a failed primary; otherwise the first server resumes when it is back
+    admits         what the controller then reports: a "setting", a "refusal" that protects data, "nothing", or "silence"
+    election_delay_s  how much longer than usual an election takes, as the controller knows
     rejoins        a follower serves again after a restart; otherwise it only repeats STUCK_LINE
     keeps_log      a primary keeps its log for a follower that is down
     resyncs        a follower whose log the primary has recycled gets a snapshot; otherwise it only repeats STUCK_LINE
@@ -55,6 +60,11 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     fences: bool = True
     keeps_primary: bool = True
     follows_names: bool = True
+    trusts_primary: bool = True
+    outlasts_controller: bool = True
+    promotes: bool = True
+    admits: str = "setting"
+    election_delay_s: float = 0.0
     rejoins: bool = True
     keeps_log: bool = True
     resyncs: bool = True

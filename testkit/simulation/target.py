@@ -11,6 +11,7 @@ from splitbrain.harness.core.protocols import shards
 from splitbrain.harness.core.role_poll import note_role_answer
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.write_samples import IS_SAMPLING
+from testkit.simulation.manager import Manager, describe_coordination
 from testkit.simulation.replication import Shard
 from testkit.simulation.servers import PAUSED, Server
 from testkit.simulation.stores import FAILOVER_S, STUCK_LINE
@@ -111,7 +112,11 @@ class SimulatedStore(sb.Target):
             trouble=problems[0] if problems else "",
             fails_over=world.store.fails_over,
             controller=world.controller.name if world.controller else "",
+            coordination=describe_coordination(world),
         )
+
+    async def inspect_failover_manager(self, site: sb.Site) -> Manager:
+        return Manager(get_world(site).store)
 
     async def set_up(self, site: sb.Site) -> None:
         world = get_world(site)

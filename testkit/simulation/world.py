@@ -120,7 +120,13 @@ class World:
                 self._starting.setdefault(node, []).append(fault)
                 if not self.conditions.has(DOWN, node):
                     self._start(self.servers[node])
+        if effect is not None and self._isolates_controller(effect) and not self.store.trusts_primary:
+            for shard in self.shards:
+                shard.replace_primary([fault])
         self._observe()
+
+    def _isolates_controller(self, effect: Effect) -> bool:
+        return effect.kind == CUT and self.controller is not None and all(self.controller.name in pair for pair in effect.subjects)
 
     def _start(self, server: Server) -> None:
         is_follower = server is not self.controller and server.name not in self._led_before

@@ -22,9 +22,11 @@ SINGLE = Store(nodes=1, syncs=False)
 SHARDED = Store(shards=2, waits_for_replicas=False)
 MISPLACED_VOLUME = Store(mounts_data=False)
 FAILED_OVER = Store(waits_for_replicas=False, syncs=False)
+HASTY_CONTROLLER = Store(controller=True, waits_for_replicas=False, trusts_primary=False)
 NEMESES = {
     FORGETFUL: "assess,replica-absence",
     MISPLACED_VOLUME: "assess,recreate",
+    HASTY_CONTROLLER: "assess,coordinator-down",
     CARELESS: "assess,default",
     UNRESOLVING: "assess,new-address",
     FAILED_OVER: "assess,primary-kill,power-cut",  # after the kill, the primary is not the node that wins a tie
@@ -44,6 +46,7 @@ FAILING = {
     "controller-kill": CARELESS,
     "replica-absence": FORGETFUL,
     "reboot": NOT_RESTARTED,
+    "coordinator-down": HASTY_CONTROLLER,
     "power-cut": CARELESS,
     "recreate": MISPLACED_VOLUME,
 }
@@ -159,6 +162,7 @@ def test_a_single_server_has_no_rows_for_others(assessed):
         "replica-absence",
         "primary-freeze",
         "controller-kill",
+        "coordinator-down",
     }
     assert list_failed(assessment) == ["power-cut"]
     for failure in assessment.rows:

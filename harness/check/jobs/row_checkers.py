@@ -13,7 +13,7 @@ def list_row_checkers(plan: Plan, consistency: str) -> list[CheckerSpec]:
     """Return them; none for another run, or for a row that an earlier release stored. `consistency` overrides the plan's."""
     if plan.load_style != ROW_LOAD:
         return []
-    specs = [CheckerSpec("two-primaries")]
+    specs = [CheckerSpec("two-primaries"), CheckerSpec("failover-manager")]
     if plan.workload in SET_WORKLOADS:
         specs.append(CheckerSpec(ROW_READS, {"demanded": consistency or plan.consistency}))
     return specs

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from splitbrain.harness.core.failures.absence import outlast_log
+from splitbrain.harness.core.failures.coordinators import COORDINATOR_DOWN, explain_no_coordinator, hit_coordinators
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
 from splitbrain.harness.core.failures.new_address import explain_no_move, move_primary
 from splitbrain.harness.core.failures.restarts import crash_primary, explain_no_policy
@@ -137,6 +138,19 @@ FAILURES = (
         spoils_copy=False,
         expects=Expectation.NO_OUTAGE,
         loses_by=("replica-crash",),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
+        name=COORDINATOR_DOWN,
+        says="the coordinator is down",
+        manual="What chooses the primary is unreachable for longer than its lease: Patroni's etcd, the Sentinels, or Kafka's ZooKeeper.",
+        steps=lambda layout: [hit_coordinators(layout)],
+        needs=(explain_no_coordinator,),
+        copy_only="",
+        must_be_named=True,
+        spoils_copy=False,
+        expects=Expectation.RECOVERY,
+        loses_by=(),
         loses_unreplaced_by=(),
     ),
     Failure(

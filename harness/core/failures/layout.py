@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from splitbrain.harness.core.addressing import Addressing
+from splitbrain.harness.core.coordination import Coordination
 
 
 class Layout(NamedTuple):
@@ -18,6 +19,9 @@ class Layout(NamedTuple):
     controller  the container that chooses the primaries, if it is none itself
     addressing  whether the primary can get another address
     no_recycling  why its primary cannot be made to drop the log that an absent replica needs, or ""
+    coordination  all containers that do so, and its failover manager
+    may_wait_long  nobody depends on the system, so its primary may stay away for as long as its manager's timers need
+    max_outage_s  the user's limit on downtime, or 0
     """
 
     data_nodes: int
@@ -30,6 +34,9 @@ class Layout(NamedTuple):
     addressing: Addressing = Addressing()
     no_recycling: str = ""
     has_restart_policy: bool = False
+    coordination: Coordination = Coordination()
+    may_wait_long: bool = False
+    max_outage_s: float = 0.0
 
     @property
     def has_replicas(self) -> bool:

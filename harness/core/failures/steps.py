@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from splitbrain.harness.core.coordination import ROW_DECIDED
 from splitbrain.harness.core.failures.declaration import Step
+from splitbrain.harness.core.failures.failover_waits import compute_longest_wait_s, compute_usual_wait_s
 from splitbrain.harness.core.failures.layout import Layout
 
 RESTART_S = 1.0  # how long a node stays down if no takeover is awaited
 ABSENCE_S = 5.0  # longer than a request may wait, so that clients notice it
-TAKEOVER_T, TAKEOVER_MARGIN_S = 3.0, 10.0  # together, the longest wait for a new primary
 UNSEEN_TAKEOVER_T = 2.0  # the wait if the target cannot name a primary
 AFTER_TAKEOVER = "5s or served"
 
@@ -19,8 +20,12 @@ def hit_primary(layout: Layout, least_s: float, fault: str, **options: object) -
         return {**step, "for": least_s}
     if not layout.primaries:
         return {**step, "for": ABSENCE_S + UNSEEN_TAKEOVER_T * layout.failover_s}
-    longest_s = TAKEOVER_T * layout.failover_s + TAKEOVER_MARGIN_S
-    return {**step, "for": longest_s, "until": "primary-changed", "linger": AFTER_TAKEOVER}
+    step = {**step, "for": compute_usual_wait_s(layout.failover_s), "until": "primary-changed", "linger": AFTER_TAKEOVER}
+    if not layout.coordination.manager:
+        return step
+    # The run asks the manager, and ends the wait at the usual time unless the manager's timers need more.
+    longest_s = compute_longest_wait_s(layout.failover_s) if layout.may_wait_long else step["for"]
+    return {**step, "for": longest_s, "until": ["primary-changed", ROW_DECIDED]}
 
 
 def hit_replica(layout: Layout, seconds: float, fault: str, **options: object) -> Step:

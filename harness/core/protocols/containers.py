@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from splitbrain.harness.core.coordination import Coordination
 from splitbrain.harness.core.util.emulators import strip_emulator
 
 DEFAULT_FAULTS = ("partition", "pause", "kill")  # what a survey usually suggests
@@ -191,6 +192,7 @@ class Survey(NamedTuple):
     cache       the setting by which every server's persistence is explicitly switched off; "" if there is none
     without_data  the nodes that look like its servers but store nothing, such as arbiters
     controller  the node that now chooses the primaries, if it is none itself; an assessment then kills it too
+    coordination  for built-in targets: all nodes that choose the primary; the containers of `Instance.helpers` count without being named
     """
 
     roles: Mapping[str, str] = {}
@@ -221,6 +223,7 @@ class Survey(NamedTuple):
     cache: str = ""
     without_data: tuple[str, ...] = ()
     controller: str = ""
+    coordination: Coordination = Coordination()
 
 
 def parse_start_time(text: object) -> float:

@@ -9,6 +9,7 @@ from splitbrain.harness.check.assessment import lacks_only_time
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.fault_costs import LOSS_OCCASION
+from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.verdict import CUT_SHORT
 from splitbrain.harness.report.assessment.rows import (
@@ -29,6 +30,7 @@ HARMS = {
     CRASH: "crashes",
     NOT_RECOVERED: "does not recover",
     "stays-down": "has a service that stays down",
+    NO_FAILOVER: "does not fail over",
     "duplicate-element": "stores writes twice",
     "stale-read": "returns stale data",
     "G1a": "shows writes that it then rolls back",
@@ -67,6 +69,8 @@ def _list_costs(results: Results, service: AssessedService) -> Iterator[str]:
     waiting = [row for row in rows if waits_for_node(row) and not row.stays_down]
     if service.nodes > 1 and service.no_takeover and any(get_expectation(row.failure) is Expectation.TAKEOVER for row in waiting):
         yield "nothing takes over from its primary"
+    elif any(cure.mechanism == NO_FAILOVER for row in waiting for cure in row.cures):
+        yield "no replica may take over from its primary"
     for row in rows:
         is_avoidable = row.cures and not row.left_down
         if is_avoidable and row.down_until_healed and get_expectation(row.failure) in (Expectation.NO_OUTAGE, Expectation.RECOVERY):
@@ -141,5 +145,5 @@ def _list_harms(row: AssessedRow, part: Results) -> set[str]:
     elif LOST_WRITE in types and row.lost == 0:  # some node still has each write
         types = types - {LOST_WRITE} | {"replicas-differ"}
     if LOST_WRITE in types:  # a loss also shows as other anomalies
-        types &= {LOST_WRITE, CRASH, NOT_RECOVERED, *OUTAGE_TYPES}
+        types &= {LOST_WRITE, CRASH, NOT_RECOVERED, NO_FAILOVER, *OUTAGE_TYPES}
     return {HARMS[type_] for type_ in types if type_ in HARMS} or {OTHER_HARM}

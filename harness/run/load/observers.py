@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from functools import partial
 
+from splitbrain.harness.core.coordination import ROW_DECIDED
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.system_files import FileTarget
@@ -18,6 +19,7 @@ from splitbrain.harness.run.load.facts import FactWatchers, Watcher
 from splitbrain.harness.run.load.faults import Faults, ScheduleRecord
 from splitbrain.harness.run.planning.row_reads import needs_side_readers, promises_current_reads
 from splitbrain.harness.run.watchers.active_faults import ActiveFault
+from splitbrain.harness.run.watchers.manager_watcher import ManagerWatcher
 from splitbrain.harness.run.watchers.overload_watcher import watch_overload
 from splitbrain.harness.run.watchers.stalls import watch_stalls
 from splitbrain.harness.run.workers.interpreter import Interpreter
@@ -111,6 +113,8 @@ class Observers:
         plan, system, clients = inputs.setup.plan, parts.system, parts.clients
         facts = FactWatchers(faults.driver, system, inputs.folder / "logs", interpreter.notify, self._episodes.note_new_primary)
         watchers = facts.list_watchers(is_single_url=bool(plan.urls) and len(clients.serving) == 1)
+        if (ROW_DECIDED, "") in faults.driver.facts():
+            watchers.append(ManagerWatcher(plan, system, inputs.events, interpreter.notify).watch)
         watchers.append(parts.settling.watch)
         watchers.append(partial(parts.load_stop.stop_on_interrupt, inputs.interrupted))
         if isinstance(inputs.workload, Workload) and inputs.workload.may_reconnect:

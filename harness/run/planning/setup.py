@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from splitbrain.harness.check.losses.accepted_loss import WORKLOAD_HINT, CountsLosses
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.behind import PROBE_KEY
+from splitbrain.harness.core.durations import parse_max_outage
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.failures import find_failure, list_failure_names
 from splitbrain.harness.core.failures.declaration import Design
@@ -153,6 +154,9 @@ class Setup(NamedTuple):
             addressing=admission.addressing,
             no_recycling=self.target.explain_no_recycling(),
             has_restart_policy=admission.has_restart_policy,
+            coordination=admission.coordination,
+            may_wait_long=not self.plan.is_borrowed,
+            max_outage_s=parse_max_outage(self.plan.max_outage, self.failover_s) or 0.0,
         )
 
     def design_failure(self) -> Design:

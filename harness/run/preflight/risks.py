@@ -10,6 +10,7 @@ import msgspec
 
 from splitbrain.harness.core.errors import summarize_error
 from splitbrain.harness.core.fixes import RISKS_EVENT, FoundRisk, RecordedRisks, Risk
+from splitbrain.harness.core.protocols.failover_managers import UNMANAGED_EVENT
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
@@ -40,6 +41,8 @@ async def record_risks(setup: Setup, access: Access, emit: Callable[[str, Mappin
         recorded.found = [_qualify_client_risk(each) if each.client else each for each in recorded.found]
     recorded.unsynced = target.find_unsynced_replicas(access.site)
     recorded.standing = await read_standing_risks(target, access)
+    if setup.plan.failure and setup.describe_layout().has_replicas and not recorded.fails_over:
+        emit(UNMANAGED_EVENT, {"usual_manager": setup.plan.admission.coordination.usual_manager})
     for caveat in target.list_caveats():
         emit("untested", {"says": caveat})
     if recorded.found or recorded.unread or recorded.unsynced or recorded.standing:

@@ -196,6 +196,7 @@ def _admit(request: Request, facts: Facts, system: SystemReport | None) -> Admis
         topology=_choose_topology(request, facts, system),
         without_data=tuple(row.name for row in system.nodes if row.serves and row.stores_nothing),
         controller=system.controller,
+        coordination=system.coordination,
         roles=tuple(row.role for row in system.list_data_nodes()),
     )
 

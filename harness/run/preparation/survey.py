@@ -33,6 +33,7 @@ from splitbrain.harness.clusters.detection import (
 )
 from splitbrain.harness.clusters.entry_points import EntryPointRow, list_entry_points
 from splitbrain.harness.clusters.kubernetes.faults.unsupported import UNSUPPORTED_EFFECTS
+from splitbrain.harness.core.coordination import Coordination
 from splitbrain.harness.core.errors import AccessError, Definite, Indefinite, SetupError, SplitbrainError, UsageError, summarize_error
 from splitbrain.harness.core.fault_gate import judge_faults, load_faults
 from splitbrain.harness.core.hazards import Hazards, assess_survey
@@ -50,6 +51,7 @@ from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.user_code import call_hook, to_user_error
 from splitbrain.harness.run.preflight.fault_notices import EFFECTS_NEEDING_OWN_NODES
 from splitbrain.harness.run.preparation.application import Api, ApplicationReport, OpenApi, inspect_application
+from splitbrain.harness.run.preparation.coordinators import locate_coordinators
 from splitbrain.harness.run.preparation.relations import inspect_separately, note_outside_manager
 from splitbrain.harness.run.preparation.unknown_services import UnknownService, find_unknown_services
 from splitbrain.harness.store.resolve import load_cluster_class, supports_workload
@@ -118,6 +120,7 @@ class SystemReport(msgspec.Struct):
     topology    that of the nodes that run the target, so without a helper system
     cache       the setting by which its persistence is explicitly switched off
     controller  the container of `Survey.controller`
+    coordination  that of the `Survey`, with the names of containers
     decision    filled in by `look`
 
     `reaches`, `hidden`, `risk`, `fails_over`, `may_be_starting`, `free_connections` and `connections_per_client` are those of the `Survey`.
@@ -165,6 +168,7 @@ class SystemReport(msgspec.Struct):
     decision: Preview | None = None
     cache: str = ""
     controller: str = ""
+    coordination: Coordination = Coordination()
 
     @property
     def title(self) -> str:
@@ -383,6 +387,7 @@ async def _inspect_system(
         report.set_writes(target, survey)
         _count_nodes(report, target, system, select_instance_nodes(nodes, system.instances, environment.seen))
         _apply_survey(report, survey)
+        report.coordination = locate_coordinators(survey.coordination, system, {row.node: row.name for row in rows})
         _apply_promises(report, target, survey, is_copy)
     except SplitbrainError as error:
         report.wrong, report.way_out, report.refused = error.seen, error.way_out, isinstance(error, AccessError)

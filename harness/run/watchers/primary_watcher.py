@@ -32,7 +32,7 @@ MAX_OPEN_POLLS = 4
 
 
 class PrimaryWatcher:
-    """Knows the primaries. `on_change` is called when another node has claimed the role."""
+    """Knows the primaries. `on_change` is called when another node has claimed the role, and `on_sighting` after each poll."""
 
     def __init__(self, running: Running, events: EventLog, active: ActiveFaults, seed: int = 0) -> None:
         self._running, self._events, self._active = running, events, active
@@ -41,10 +41,11 @@ class PrimaryWatcher:
         self.has_groups = False  # if so, `claims` knows only the group that the run follows
         self.has_hook = can_name_primary(running.target)
         self.on_change: Callable[[], None] = lambda: None
+        self.on_sighting: Callable[[Sighting], None] = lambda _: None
         self.problem = ""  # why the latest poll may have missed a primary
         self._is_watching = False
         self._latest_asked = 0
-        self._last_primaries: list[str] = []
+        self.last_primaries: list[str] = []  # those of the latest poll that found any
         self._last_seen_ns = 0
         self._first_seen_ns = 0
 
@@ -90,7 +91,9 @@ class PrimaryWatcher:
             answered = {node: time - self._events.origin_ns for node, time in details.answered.items()}
             claimed = {node: answered.get(node, self._events.now()) for node in claimants}
             newcomers = claimed.keys() - self.claims.get_ranks()  # not those that have only missed a poll
-            self.claims.update(Sighting(asked, claimed, frozenset(answered.keys() - claimants), frozenset(details.silent)))
+            sighting = Sighting(asked, claimed, frozenset(answered.keys() - claimants), frozenset(details.silent))
+            self.claims.update(sighting)
+            self.on_sighting(sighting)
             self._record_change(sorted(claimants), newcomers)
         return claimants
 
@@ -142,7 +145,7 @@ class PrimaryWatcher:
         """Emit `primary-changed` for each new list of claimants, with the time for which none was seen: the observed failover time."""
         if not primaries:
             return
-        now, before = self._events.now(), self._last_primaries
+        now, before = self._events.now(), self.last_primaries
         is_before_faults = self._active.last_injection_ns is None
         if not before:
             self._first_seen_ns = now
@@ -154,4 +157,4 @@ class PrimaryWatcher:
         # The first answer is not a change, nor is an old primary that steps down late.
         if before and newcomers.difference(before) and not is_late_shard:
             self.on_change()
-        self._last_primaries, self._last_seen_ns = primaries, now
+        self.last_primaries, self._last_seen_ns = primaries, now

@@ -50,7 +50,7 @@ def test_etcd(tmp_path):
     for name in names:
         own = [f"--name={name}", f"--advertise-client-urls=http://{name}:2379", f"--initial-advertise-peer-urls=http://{name}:2380"]
         services[name] = {"image": image, "command": [*shared, *own], "volumes": ["/data"]}
-    rows = assess(tmp_path, write_compose(tmp_path, services), lacks=["replica-absence"])
+    rows = assess(tmp_path, write_compose(tmp_path, services), lacks=["replica-absence", "coordinator-down"])
     assert all(rows[name]["new_primary"] for name in ("primary-kill", "primary-isolation", "primary-freeze"))
 
 

@@ -1,0 +1,68 @@
+"""Advises on a row in which nobody replaced the primary, or in which writes stopped without the coordinators."""
+
+from __future__ import annotations
+
+import msgspec
+
+from splitbrain.harness.check.assessed_row import find_main_cost
+from splitbrain.harness.check.jobs.case import Case
+from splitbrain.harness.check.timeline.inquiries import list_missed_takeovers
+from splitbrain.harness.core.failures import get_expectation
+from splitbrain.harness.core.failures.coordinators import COORDINATOR_DOWN
+from splitbrain.harness.core.failures.declaration import Expectation
+from splitbrain.harness.core.fixes import Change, Fix
+from splitbrain.harness.core.protocols.failover_managers import DEMOTED_EVENT, NO_COORDINATOR, NO_FAILOVER, UNMANAGED_EVENT
+from splitbrain.harness.core.row_events import ROW_LOAD
+from splitbrain.harness.store.accepted_rows import OUTAGE_TYPES
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.results import Results
+
+NEEDS_SERVICES = Change(obstacle="it needs further services")
+SPREAD_COORDINATORS = Fix(
+    "writes need the coordinators",
+    "Run at least three of them, on different machines, so that one failure does not take their majority",
+    NO_COORDINATOR,
+    change=NEEDS_SERVICES,
+)
+
+
+def add_failover_advice(case: Case, plan: Plan, results: Results) -> None:
+    """Add the fix of a finding, and the cure of an outage that fails nothing. The results must have the faults' costs."""
+    if plan.load_style != ROW_LOAD:
+        return
+    cures = []
+    for missed in list_missed_takeovers(case.timeline, case.context.events):
+        diagnosis = missed.inquiry.diagnosis
+        if diagnosis.fix is not None and diagnosis.is_intended:
+            cures.append(diagnosis.fix)
+        elif diagnosis.fix is not None and NO_FAILOVER in results.broken:
+            results.fixes.append(diagnosis.fix)
+    if _have_writes_stopped(results):
+        cures += _list_outage_cures(case, plan, results)
+    if set(results.broken).isdisjoint(OUTAGE_TYPES):
+        results.cures += cures
+    else:
+        results.fixes += cures
+
+
+def _have_writes_stopped(results: Results) -> bool:
+    """Return whether writes stopped during the row's fault, and did not resume before its heal."""
+    cost = find_main_cost(results)
+    if cost is None or cost.writes is None or cost.healing_s is None or not cost.writes.down_s:
+        return False
+    return cost.writes.from_s < cost.healing_s <= cost.writes.to_s
+
+
+def _list_outage_cures(case: Case, plan: Plan, results: Results) -> list[Fix]:
+    if plan.failure == COORDINATOR_DOWN:
+        demotions = [msgspec.convert(event["cure"], Fix) for event in case.context.events if event["event"] == DEMOTED_EVENT]
+        return demotions or [SPREAD_COORDINATORS]
+    is_replaced = any(cost.new_primary for cost in results.availability)  # by something that the survey has missed
+    if get_expectation(plan.failure) is not Expectation.TAKEOVER or is_replaced:
+        return []
+    return [_advise_manager(event["usual_manager"]) for event in case.context.events if event["event"] == UNMANAGED_EVENT]
+
+
+def _advise_manager(example: str) -> Fix:
+    action = f"For a failover, add a manager such as {example}" if example else "For a failover, add a failover manager"
+    return Fix("no failover manager was found, so no replica is promoted", action, NO_FAILOVER, change=NEEDS_SERVICES)

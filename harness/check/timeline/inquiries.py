@@ -1,0 +1,54 @@
+"""Joins what a run was told by a failover manager with the faults during which it asked."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.check.timeline.intervals import FaultInterval
+from splitbrain.harness.check.timeline.timeline import Timeline
+from splitbrain.harness.core.protocols.failover_managers import AWAITED_EVENT, Inquiry
+
+ABSENT_STATES = ("down", "paused", "isolated")
+Events = Sequence[Mapping[str, Any]]
+
+
+class AnsweredFault(NamedTuple):
+    """A verified fault, the times between which it was certainly in effect, and the last inquiry of that time."""
+
+    fault: FaultInterval
+    began: int
+    healed: int
+    inquiry: Inquiry
+
+
+def list_missed_takeovers(timeline: Timeline, events: Events) -> list[AnsweredFault]:
+    """Return the faults that took the primary away for the whole wait, while no other node was seen to take its role."""
+    if any(event["event"] in ("interrupted", "lost") for event in events):  # the wait may have been cut short
+        return []
+    return [answered for answered in _list_last_inquiries(timeline, events) if _lacks_primary(answered, timeline)]
+
+
+def _list_last_inquiries(timeline: Timeline, events: Events) -> list[AnsweredFault]:
+    faults = {fault.invoked: fault for fault in timeline.faults if fault.in_place and not fault.unverified}
+    last = {}
+    for event in events:
+        if event["event"] != AWAITED_EVENT:
+            continue
+        inquiry = msgspec.convert(event, Inquiry)
+        if (fault := faults.get(inquiry.of)) is None:
+            continue
+        began, healed = fault.certain
+        if healed is not None and event["time"] <= healed:  # a later answer may describe the healed system
+            last[inquiry.of] = AnsweredFault(fault, began, healed, inquiry)
+    return list(last.values())
+
+
+def _lacks_primary(answered: AnsweredFault, timeline: Timeline) -> bool:
+    # A primary that still serves needs no successor. It may well reach its coordinators, or have them in its container.
+    if answered.inquiry.keeps_role or answered.fault.impact.state not in ABSENT_STATES:
+        return False
+    polls = [poll for poll in timeline.polls.seen if answered.fault.start <= poll.time <= answered.healed]
+    return not any(poll.primaries - {answered.inquiry.node} for poll in polls)

@@ -1,0 +1,38 @@
+"""The simulated controller as a failover manager that a run can ask."""
+
+from __future__ import annotations
+
+from splitbrain.harness.core.coordination import Coordination
+from splitbrain.harness.core.fixes import Fix
+from splitbrain.harness.core.protocols.failover_managers import NO_COORDINATOR, NO_FAILOVER, Diagnosis
+from testkit.simulation.stores import FAILOVER_S, Store
+from testkit.simulation.world import World
+
+CAUSE = "it is set not to promote"
+PROMOTE = Fix("it promotes nobody", "Set promotes", NO_FAILOVER)
+FAILSAFE = Fix("the primary needs the controller", "Set outlasts_controller", NO_COORDINATOR)
+
+
+class Manager:
+    """Answers as the store's `admits` says."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    async def explain_no_failover(self, primary: str) -> Diagnosis:
+        store = self._store
+        if store.admits == "silence":
+            raise OSError("connection refused")
+        if store.promotes or store.admits == "nothing":
+            return Diagnosis(needs_s=2 * FAILOVER_S + store.election_delay_s)
+        return Diagnosis(cause=CAUSE, is_certain=store.admits == "setting", is_intended=store.admits == "refusal", fix=PROMOTE)
+
+    async def advise_on_demotion(self) -> Fix:
+        return FAILSAFE
+
+
+def describe_coordination(world: World) -> Coordination:
+    """Return what a survey finds."""
+    if world.controller is None or not world.store.fails_over:
+        return Coordination(usual_manager="a controller")
+    return Coordination((world.controller.name,), manager="the controller")
