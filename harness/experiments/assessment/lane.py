@@ -96,11 +96,11 @@ class Lane:
 
     def receive(self) -> Message | None:
         """Return its next message, or None once it has ended."""
-        message: Message
         try:
-            message, secrets = self.connection.recv()
+            received: tuple[Message, set[str]] = self.connection.recv()
         except (EOFError, OSError):
             return None
+        message, secrets = received
         register_secrets(secrets)  # a copy may have passwords of its own
         return message
 
