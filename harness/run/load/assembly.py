@@ -20,7 +20,7 @@ from splitbrain.harness.run.load.clients import Clients
 from splitbrain.harness.run.load.node_changes import NodeChanges
 from splitbrain.harness.run.load.phases import LoadStop, Phases
 from splitbrain.harness.run.load.recovery import Recovery
-from splitbrain.harness.run.load.settled import SettleEvidence, choose_least_settle_s, choose_settle_s
+from splitbrain.harness.run.load.settled import SettleEvidence, choose_least_settle_s, choose_settle_s, is_row_on_whole_system
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.progress.early_end import EarlyEnd
@@ -111,7 +111,9 @@ def assemble_load(inputs: LoadInputs) -> LoadParts:
     )
     healer, settle_s = recovery.healer, choose_settle_s(setup)
     application_nodes = application.nodes if application is not None else ()
-    evidence = SettleEvidence(system, client_recovery, phases, lambda: healer.unrecovered, application_nodes, events.now)
+    evidence = SettleEvidence(
+        system, client_recovery, phases, lambda: healer.unrecovered, application_nodes, events.now, is_row_on_whole_system(plan)
+    )
     node_changes = NodeChanges(running, events, final, None if plan.via or application else clients)
     events.listeners.insert(0, node_changes.follower.on_event)  # first, so that the live view knows the name of a new node
     events.listeners.extend([load_stop.on_event, system.rejoins.on_event, system.health.on_event])

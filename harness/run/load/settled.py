@@ -12,6 +12,7 @@ from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.recovery.client_recovery import ClientRecovery
 from splitbrain.harness.run.recovery.settling import MIN_SETTLE_S, MIN_SINGLE_FAILURE_SETTLE_S
 from splitbrain.harness.run.workers.interpreter import SECOND
+from splitbrain.harness.store.plan import Plan
 
 
 def choose_settle_s(setup: Setup) -> float:
@@ -28,8 +29,16 @@ def choose_least_settle_s(setup: Setup) -> float:
     return max(MIN_SETTLE_S, setup.target.settle_s)
 
 
+def is_row_on_whole_system(plan: Plan) -> bool:
+    """Return whether this is one failure of a system of which no node can be outside the run."""
+    return bool(plan.failure) and not plan.is_borrowed and not plan.service
+
+
 class SettleEvidence:
-    """The evidence that ends settling early. `get_unrecovered` returns the nodes that did not serve again after the heal."""
+    """The evidence that ends settling early. `get_unrecovered` returns the nodes that did not serve again after the heal.
+
+    With `trusts_lone_server`, the only member of a system is not given the time to be replaced.
+    """
 
     def __init__(
         self,
@@ -39,7 +48,9 @@ class SettleEvidence:
         get_unrecovered: Callable[[], frozenset[str]],
         application_nodes: Collection[str],
         now: Callable[[], int],
+        trusts_lone_server: bool = False,
     ) -> None:
+        self._trusts_lone_server = trusts_lone_server
         self._system, self._client_recovery, self._phases = system, client_recovery, phases
         self._get_unrecovered, self._application_nodes, self._now = get_unrecovered, application_nodes, now
 
@@ -54,10 +65,15 @@ class SettleEvidence:
             return False
         if system.primaries.has_groups:  # a group that the run does not follow may still have two leaders
             return False
-        cluster = system.running.cluster
-        members = len(make_target_site(cluster).nodes)
-        if system.pending_failovers.is_possible(system.primaries.claims.get_ranks(), list_data_nodes(cluster), members):
+        if self._may_fail_over():
             return False
         if is_loading and self._client_recovery.list_awaited(self._now() - round(MIN_SETTLE_S * SECOND)):
             return False  # some requests have begun to fail again, and the checker needs to see for how long
         return await system.progress.check_recovered(needs_writes=is_loading)
+
+    def _may_fail_over(self) -> bool:
+        system, cluster = self._system, self._system.running.cluster
+        members = len(make_target_site(cluster).nodes)
+        if members == 1 and self._trusts_lone_server:
+            return False
+        return system.pending_failovers.is_possible(system.primaries.claims.get_ranks(), list_data_nodes(cluster), members)
