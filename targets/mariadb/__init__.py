@@ -153,7 +153,7 @@ class Mariadb(SqlDatabase):
 
     def explain_no_recycling(self) -> str:
         """Load does not hasten the expiry of a binary log, and PURGE BINARY LOGS would drop what the owner's setting keeps."""
-        return "a binary log stays for as long as binlog_expire_logs_seconds says, and a replica that is away for longer must be rebuilt"
+        return "its binary log is kept for as long as binlog_expire_logs_seconds says, which no load shortens"
 
     def explain_manual_restart(self) -> str:
         """Galera restarts by itself only if all members have saved the same view, and a clean shutdown deletes that."""
