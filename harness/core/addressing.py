@@ -10,7 +10,7 @@ class Addressing(NamedTuple):
 
     unmovable     why none can get another address, or ""
     only_movable  if only some can: the container of one of them
-    has_callers   it has peers or managers, or another container uses it
+    has_callers   it has peers or managers, or a known proxy uses it. An application without load would show nothing
     """
 
     unmovable: str = ""

@@ -18,5 +18,5 @@ def explain_no_move(layout: Layout) -> str:
     if layout.addressing.unmovable:
         return layout.addressing.unmovable
     if not layout.addressing.has_callers and not layout.has_front:
-        return "no other container was seen to use it; to test a proxy, add --via"
+        return "it has no peers and no known proxy; to test one, add --via"
     return ""

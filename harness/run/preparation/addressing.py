@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 
 from splitbrain.harness.clusters.connections import names_host
+from splitbrain.harness.clusters.detection import find_proxy_program
 from splitbrain.harness.core.addressing import Addressing
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.run.preparation.survey import SystemReport
@@ -19,7 +20,7 @@ def survey_addressing(system: SystemReport | None, containers: Mapping[str, Cont
     servers = [containers[row.node] for row in primaries or rows]
     if not servers:
         return Addressing()
-    return _describe_servers(servers, has_callers=len(system.nodes) > 1 or _is_used(servers[0], containers.values()))
+    return _describe_servers(servers, has_callers=len(system.nodes) > 1 or _has_proxy(servers[0], containers.values()))
 
 
 def _describe_servers(servers: Sequence[Container], has_callers: bool) -> Addressing:
@@ -31,7 +32,7 @@ def _describe_servers(servers: Sequence[Container], has_callers: bool) -> Addres
     return Addressing("it has no address of its own")
 
 
-def _is_used(server: Container, containers: Collection[Container]) -> bool:
-    """A container without an address of its own is a sidecar, which reaches the server on loopback or not at all."""
-    others = [other for other in containers if other.name != server.name and any(other.networks.values())]
-    return any(server.name in other.calls or names_host(other, server) for other in others)
+def _has_proxy(server: Container, containers: Collection[Container]) -> bool:
+    """A proxy without an address of its own is a sidecar, which reaches the server on loopback or not at all."""
+    proxies = [other for other in containers if other.name != server.name and find_proxy_program(other) and any(other.networks.values())]
+    return any(server.name in proxy.calls or names_host(proxy, server) for proxy in proxies)

@@ -103,9 +103,9 @@ def test_the_row_needs_a_primary_that_can_move():
     assert design([make_container("a", networks={}), replica]).inapplicable == "it has no address of its own"
 
 
-def test_a_single_server_needs_somebody_who_uses_it():
-    server = make_container("db")
-    assert "--via" in design([server], [make_container("other")]).inapplicable
+def test_a_single_server_needs_a_proxy_or_a_load_through_another_container():
+    server, haproxy = make_container("db"), (("haproxy",),)
+    assert "--via" in design([server], [make_container("app", calls=("db",)), make_container("other", processes=haproxy)]).inapplicable
     assert design([server], has_front=True).inapplicable == ""
-    assert design([server], [make_container("app", calls=("db",))]).inapplicable == ""
-    assert design([server], [make_container("app", env={"DB_HOST": "db"})]).inapplicable == ""
+    assert design([server], [make_container("proxy", processes=haproxy, calls=("db",))]).inapplicable == ""
+    assert design([server], [make_container("proxy", processes=haproxy, env={"DB_HOST": "db"})]).inapplicable == ""
