@@ -7,12 +7,13 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.protocols.conditions import EVENT as CONDITIONS
-from splitbrain.harness.core.protocols.conditions import DeclaredConditions
+from splitbrain.harness.core.protocols.conditions import DeclaredConditions, ReadAfterWrite
 from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.protocols.shards import list_shards
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.reach import REACH_EVENT, Reach
 from splitbrain.harness.run.planning.reach import describe_reach
+from splitbrain.harness.run.planning.row_reads import needs_side_readers
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.planning.tracing import explain_default_without_places
 from splitbrain.harness.store.events import EventLog
@@ -23,6 +24,9 @@ def record_intentions(events: EventLog, setup: Setup, workload: Workload, driver
     """Emit the events that describe the load, and what the schedule of `driver` can reach."""
     conditions = workload.conditions()
     workload_conditions = None if conditions is None else list(conditions)
+    if workload_conditions and setup.application is None and needs_side_readers(setup.plan, setup.target, workload):
+        # The reads beside the load are not in the history, where this condition is looked for.
+        workload_conditions = [condition for condition in workload_conditions if not isinstance(condition, ReadAfterWrite)]
     hint = driver.failover_hint if setup.plan.admission.fails_over else "nothing was detected that would replace a failed primary"
     declared = DeclaredConditions(workload_conditions, driver.provokes, elections, hint, setup.target.network is None)
     events.emit(CONDITIONS, msgspec.to_builtins(declared))
