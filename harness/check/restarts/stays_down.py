@@ -12,8 +12,10 @@ from typing import NamedTuple
 import msgspec
 
 from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.check.remedies import addresses
 from splitbrain.harness.check.remedies.restart_policies import describe_missing_policy, suggest_policy
 from splitbrain.harness.check.restarts.left_down import Events, add_cure, note_left_down
+from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.overload import OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.restarts import BOOT_EVENT, STAYS_DOWN, Absentee, Boot, Fate, Host
 from splitbrain.harness.core.util.formatting import format_count
@@ -57,8 +59,7 @@ def explain_reboots(results: Results, context: CheckContext) -> None:
     """Add what the reboots left down to the results, with a fix if that is a finding, and otherwise with a cure."""
     boots = _read_boots(context.events)
     results.warnings += dict.fromkeys(_describe_unneeded(boots))
-    if results.valid is not True and STAYS_DOWN not in results.broken:
-        results.warnings += dict.fromkeys(_describe_moves(boots))
+    _explain_moves(results, boots)
     absences = [absence for absence in _list_absences(boots) if absence.is_certain]
     if not absences:
         _explain_escapes(results, boots)
@@ -141,14 +142,21 @@ def _describe_unneeded(boots: Sequence[Boot]) -> Iterator[str]:
     for boot in boots:
         needed = boot.host.list_needed()
         if services := boot.host.name_services(name for name in boot.absent if name not in needed):
-            yield f"a reboot leaves {', '.join(services)} down, for lack of a restart policy; that fails nothing that was tested"
+            yield f"a reboot leaves {', '.join(services)} down, for lack of a restart policy"
 
 
-def _describe_moves(boots: Sequence[Boot]) -> Iterator[str]:
-    """Yield a warning for the tested services that got other addresses, which may be why the system did not recover."""
-    for boot in boots:
-        if services := boot.host.name_services(name for name in boot.moved if boot.host.containers[name].is_tested):
-            yield (
-                f"the reboot changed the addresses of {', '.join(services)}, since Docker assigns them in the order of the starts; "
-                "whatever remembers one needs a host name instead, or the service an ipv4_address"
-            )
+def _explain_moves(results: Results, boots: Sequence[Boot]) -> None:
+    """Name the new addresses as a possible cause, if the system did not recover and nothing else explains that."""
+    services = sorted({service for boot in boots for service in _list_moved_services(boot)})
+    if not services or results.valid is True or results.fixes or STAYS_DOWN in results.broken:
+        return
+    says = f"the reboot changed the addresses of {', '.join(services)}, since Docker assigns them in the order of the starts"
+    if addresses.EXPLAINED_TYPES.isdisjoint(results.broken):
+        results.warnings.append(says)
+        return
+    action = "If anything remembers one, as the row new-address shows, let it use a host name, or give each server an ipv4_address"
+    results.fixes.append(Fix(says, action, addresses.MECHANISM, change=addresses.NEEDS_SUBNET))
+
+
+def _list_moved_services(boot: Boot) -> list[str]:
+    return boot.host.name_services(name for name in boot.moved if boot.host.containers[name].is_tested)

@@ -234,3 +234,14 @@ def test_a_kafka_that_is_not_configured_by_variables_gets_none(launch):
     write_compose(Path(), {"db": {}})
     override = write(make_part(MIN_IN_SYNC, KAFKA | launch))
     assert override.unapplied and not override.file
+
+
+def test_a_restart_policy_needs_no_node_and_joins_the_other_changes():
+    limited = {"deploy": {"restart_policy": {"condition": "on-failure", "max_attempts": 3}}}
+    write_compose(Path(), {"db": {"image": "redis"}, "app": limited})
+    part = make_part()
+    part.fixes.append(Fix("they stay down", "Restart them", change=Change("restart", ("app=any", "db=unless-stopped"))))
+    assert write(part).unapplied == {}
+    services = yaml.safe_load(Path("run/fix.yaml").read_text())["services"]
+    assert services["app"] == {"deploy": {"restart_policy": {"condition": "any", "max_attempts": 0}}}
+    assert (services["db"]["restart"], start(services["db"])) == ("unless-stopped", FLAGS)

@@ -1,0 +1,165 @@
+"""A reboot starts what Docker would start, is judged by what then stays down, and only afterwards starts the rest."""
+
+import asyncio
+from dataclasses import dataclass
+from math import inf
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from splitbrain.harness.check.restarts.stays_down import check_reboots, explain_reboots
+from splitbrain.harness.core.overload import CPU, OVERLOAD_EVENT
+from splitbrain.harness.core.protocols.restarts import Sighting
+from splitbrain.harness.core.restarts import BOOT_EVENT, STAYS_DOWN, Host, HostedContainer, RestartPolicy
+from splitbrain.harness.core.util import clock
+from splitbrain.harness.core.util.deadlines import Deadline
+from splitbrain.harness.store.results import Results
+from splitbrain.nemeses.shared import reboot as reboot_module
+from splitbrain.nemeses.shared.reboot import Reboot
+
+NONE, ALWAYS, THRICE = RestartPolicy(), RestartPolicy("unless-stopped"), RestartPolicy("on-failure", 3)
+READY_TIMEOUT_S = 0.5
+
+
+@dataclass
+class Program:
+    """What a container does after a start: it listens after `ready_s`, or ends for good with `code` after `ends_s`."""
+
+    policy: RestartPolicy
+    depends_on: tuple = ()
+    ready_s: float = 0.0
+    ends_s: float = inf
+    code: int = 137  # also at the shutdown
+    retries: int = 0
+    listens: bool = True
+    started: float | None = 0.0
+
+
+class Engine:
+    """The `Restarter` of some programs. `db` is the tested server."""
+
+    def __init__(self, programs):
+        self.programs, self.events, self.booted, self.by_hand = programs, [], [], {}
+
+    async def shut_down(self, token, names):
+        for name in names:
+            self.programs[name].started = None
+
+    async def boot(self, token, names):
+        self.booted = list(names)
+        for name in names:
+            self.programs[name].started = clock.monotonic()
+        return {}
+
+    async def start_by_hand(self, token, names):
+        assert self.events, "the boot is recorded first"
+        for name in names:
+            self.by_hand[name] = self.see("db").is_ready
+            self.programs[name].started, self.programs[name].ends_s = clock.monotonic(), inf
+
+    async def observe(self, names):
+        return {name: self.see(name) for name in names}
+
+    def see(self, name):
+        program = self.programs[name]
+        if program.started is None:
+            return Sighting(False, code=program.code, policy=program.policy)
+        age_s = clock.monotonic() - program.started
+        policy = msgspec.structs.replace(program.policy, retries=program.retries)
+        if age_s >= program.ends_s:
+            return Sighting(False, code=program.code if program.listens else 0, policy=policy, has_listened=program.listens)
+        return Sighting(True, is_ready=age_s >= program.ready_s, started=str(program.started), policy=policy)
+
+    def record_boot(self, boot):
+        self.events.append({"event": BOOT_EVENT, "time": 10**10, **msgspec.to_builtins(boot)})
+
+
+@pytest.fixture(autouse=True)
+def quick(monkeypatch):
+    monkeypatch.setattr(reboot_module, "STABLE_S", 0.1)
+    monkeypatch.setattr(reboot_module, "POLL_INTERVAL_S", 0.005)
+    monkeypatch.setattr(reboot_module, "start_ready_timeout", lambda target: Deadline(READY_TIMEOUT_S))
+    monkeypatch.setattr(reboot_module, "make_target_site", lambda cluster: SimpleNamespace(nodes=[SimpleNamespace(name="db")]))
+
+
+def play(**programs):
+    engine = Engine(programs)
+    host = Host({name: HostedContainer(name, each.policy, name, name == "db", False, each.depends_on) for name, each in programs.items()})
+
+    async def serves(node, limit_s):
+        return "" if engine.see(node).is_ready else "connection refused"
+
+    async def reboot_once():
+        reboot = Reboot("1", engine, SimpleNamespace(serves=serves, cluster=None, target=None), host)
+        assert (await reboot.shut_down())["in_place"]
+        await reboot.boot()
+        assert (await reboot.start_the_rest())["exercised"]
+
+    asyncio.run(reboot_once())
+    return engine
+
+
+def judge(engine):
+    context = SimpleNamespace(events=engine.events, max_outage=None, servers=["db"])
+    verdict = check_reboots(context)[STAYS_DOWN]
+    results = Results(1, "", verdict.valid, broken=list(verdict.counts))
+    explain_reboots(results, context)
+    return results
+
+
+def test_an_application_spends_its_retries_before_its_database_is_ready():
+    engine = play(db=Program(ALWAYS, ready_s=0.3), app=Program(THRICE, ("db",), ready_s=inf, ends_s=0.0, retries=3))
+    results = judge(engine)
+    assert (results.valid, results.left_down, results.stays_down) == (False, ["app"], False)
+    assert [(fix.says, fix.change.settings) for fix in results.fixes] == [
+        ("app spent its 3 retries before db was ready", ("app=unless-stopped",))
+    ]
+    assert engine.by_hand == {"app": True}, "it is started by hand once the database is ready"
+
+
+def test_one_that_listens_and_then_gives_up_is_noticed(monkeypatch):
+    monkeypatch.setattr(reboot_module, "STABLE_S", 0.4)
+    assert judge(play(db=Program(ALWAYS), app=Program(THRICE, ends_s=0.05, retries=3))).valid is False
+
+
+def test_a_dependency_of_a_service_with_a_policy_is_needed_and_a_bystander_is_not():
+    engine = play(db=Program(ALWAYS), app=Program(ALWAYS, ("queue",)), queue=Program(NONE), admin=Program(NONE))
+    results = judge(engine)
+    assert (engine.booted, set(engine.by_hand)) == (["db", "app"], {"queue", "admin"})
+    assert (results.valid, results.left_down) == (False, ["queue"])
+    assert [warning.partition(",")[0] for warning in results.warnings] == ["a reboot leaves admin down"]
+
+
+def test_without_any_policy_it_is_a_cost_and_the_database_is_started_first():
+    engine = play(app=Program(NONE), db=Program(NONE, ready_s=0.05))
+    results = judge(engine)
+    assert (engine.booted, engine.by_hand) == ([], {"db": False, "app": True})
+    assert (results.valid, results.stays_down, len(results.cures), results.fixes) == (True, True, 1, [])
+
+
+def test_a_job_that_finishes_is_no_finding_and_is_not_run_again():
+    engine = play(db=Program(ALWAYS), migration=Program(THRICE, ends_s=0.0, listens=False))
+    assert (judge(engine).valid, engine.by_hand) == (True, {})
+
+
+def test_a_service_that_keeps_restarting_gives_no_verdict():
+    assert judge(play(db=Program(ALWAYS), app=Program(ALWAYS, ready_s=inf, retries=5))).valid == "unknown"
+
+
+def test_retries_that_sufficed_are_a_warning_and_prove_nothing_on_a_busy_machine():
+    engine = play(db=Program(ALWAYS), app=Program(THRICE, retries=2))
+    results = judge(engine)
+    assert (results.valid, len(results.cures)) == (True, 1)
+    assert results.warnings[0].startswith("app needed 2 of its 3 retries")
+    engine.events.append({"event": OVERLOAD_EVENT, "since": 0, "time": 2 * 10**10, "lacks": CPU})
+    assert judge(engine).valid == "unknown"
+
+
+def test_new_addresses_are_named_if_nothing_else_explains_a_broken_system():
+    engine = play(db=Program(ALWAYS))
+    engine.events[0]["moved"] = ["db"]
+    assert judge(engine).fixes == []
+    results = Results(1, "", False, broken=["not-recovered"])
+    explain_reboots(results, SimpleNamespace(events=engine.events))
+    assert [fix.says.partition(",")[0] for fix in results.fixes] == ["the reboot changed the addresses of db"]
