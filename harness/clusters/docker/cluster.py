@@ -44,7 +44,7 @@ from splitbrain.harness.clusters.docker.maintenance import DockerMaintenance
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.non_members import classify_non_members, detect_members, find_non_members
 from splitbrain.harness.clusters.docker.proxy_backends import find_backends
-from splitbrain.harness.clusters.docker.restarter import DockerRestarter
+from splitbrain.harness.clusters.docker.restarter import DockerRestarter, RestartableCluster
 from splitbrain.harness.clusters.docker.roster import ChangingCluster
 from splitbrain.harness.clusters.docker.sdk_output import AttachedOutput, CreatedOutput
 from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
@@ -140,7 +140,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             self._traced_copy = TracedCopy(engine, cast(ChangingCluster, self), self._containers, self.plane.points)
         self._offers = [*await self._in_thread(self._find_offers), describe_moving(engine, self.is_copy)]
         if self.spec.attach:
-            self.restarter = restarter = DockerRestarter(engine, self, self._nodes, self.plane)
+            self.restarter = restarter = DockerRestarter(engine, cast(RestartableCluster, self), self._nodes, self.plane)
             self._offers = [*self._offers, *restarter.list_mechanisms(self._shared_namespaces, self._traced_copy is not None)]
         await self._in_thread(self._nodes.watch)
         # Start the agent and create the containers concurrently. Wait for all steps even if one fails, so that `down` finds everything.
