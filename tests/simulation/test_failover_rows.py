@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 import splitbrain as sb
 from splitbrain.harness.core.failures.failover_waits import MAX_TAKEOVER_S, compute_usual_wait_s
+from splitbrain.harness.store.assessment import read_assessment
 from testkit.simulation.manager import CAUSE, FAILSAFE, PROMOTE
 from testkit.simulation.running import assess
 from testkit.simulation.stores import FAILOVER_S, Store
@@ -97,6 +98,7 @@ def test_writes_that_stop_without_the_coordinator_are_a_cost(tmp_path):
     assert (row.valid, row.down_until_healed, row.cures) == (True, True, [FAILSAFE])
     assert "while it lasts" in printed
     assert "writes stop while the coordinator is down" in printed
+    assert FAILSAFE.action in read_assessment(tmp_path / "store" / "latest").override.unapplied
 
 
 def test_that_cost_exceeds_any_limit_on_the_outage(tmp_path):

@@ -7,6 +7,8 @@ import traceback
 from collections.abc import Mapping
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, summarize_error
 from splitbrain.harness.core.failures import FAILURES
 from splitbrain.harness.core.failures.layout import Layout
@@ -32,6 +34,7 @@ from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.store.assessment import AssessedService, AssessmentRecord, Part
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import create_run_folder
 
 INTERRUPTED = "the run was interrupted"
@@ -142,11 +145,11 @@ class Assessment:
             replace_file(folder / ERROR_FILE, f"{failed_run.error}\n")
             share_part_files(folder, failed_run.folder)
             return RunEnd(folder, None, failed_run.exit_code)
-        if failed := [logbook.results[row.part] for row in logbook.list_judged_parts() if row.valid is False]:
+        if advised := _list_advised_parts(logbook):
             from splitbrain.harness.run.overrides.writing import write_override  # it loads Docker's SDK
 
             with isolate_failure("writing fix.yaml", str(folder)):
-                self._record.override = write_override(folder, self._request.plan, failed, self._request.other_options)
+                self._record.override = write_override(folder, self._request.plan, advised, self._request.other_options)
         results = finish_folder(folder, self._record, logbook.results)
         return RunEnd(folder, results, EXIT_INTERRUPTED if self._record.interrupted else results.exit_code)
 
@@ -163,3 +166,15 @@ def _play_next_row(player: Player, logbook: Logbook) -> None:
 
 def _summarize(error: SplitbrainError) -> str:
     return mask("; ".join(filter(None, [error.seen, error.way_out])))
+
+
+def _list_advised_parts(logbook: Logbook) -> list[Results]:
+    """Return the results of the rows that fail or have a cure. The fixes of an accepted finding are left out."""
+    advised = []
+    for row in logbook.list_judged_parts():
+        own = logbook.results[row.part]
+        if row.valid is False:
+            advised.append(own)
+        elif row.cures:
+            advised.append(replace(own, fixes=[]))
+    return advised

@@ -58,7 +58,7 @@ class _Dumper(yaml.SafeDumper):  # type: ignore[misc]
 
 
 def write_override(folder: Path, plan: Plan, parts: Sequence[Results], other_options: Sequence[str] = ()) -> Override:
-    """Write the override for the fixes of these runs into the folder. `plan` and `other_options` are those of the user's request."""
+    """Write the override for these runs' fixes and cures into the folder. `plan` and `other_options` are those of the user's request."""
     override = Override()
     copy_plan = plan
     edits: list[_Edit] = []
@@ -91,10 +91,10 @@ def write_override(folder: Path, plan: Plan, parts: Sequence[Results], other_opt
 
 def _list_fixes(parts: Sequence[Results]) -> Iterator[tuple[Fix, Events]]:
     for part in parts:
-        if part.fixes:
+        if part.fixes or part.cures:
             events = read_events(Path(part.path, "events.jsonl"))
             by_name = {event["event"]: event for event in events}
-            for fix in (*part.fixes, *list_companions(part.fixes, events)):
+            for fix in (*part.fixes, *list_companions(part.fixes, events), *part.cures):
                 yield fix, by_name
 
 

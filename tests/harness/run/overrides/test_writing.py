@@ -57,6 +57,14 @@ def read_changed(folder="run"):
     return yaml.safe_load(Path(folder, "fix.yaml").read_text())["services"]["db"]
 
 
+def test_the_cure_of_a_valid_row_is_written_too():
+    write_compose(Path(), {"db": {"image": "redis"}})
+    part = make_part()
+    part.valid, part.cures, part.fixes = True, part.fixes, []
+    assert write(part).applied == ["Fix it"]
+    assert read_changed()["command"][-2:] == FLAGS
+
+
 def change_service(service, change=SYNC, launch=OFFICIAL):
     write_compose(Path(), {"db": service})
     assert write(make_part(change, launch)).unapplied == {}
