@@ -15,6 +15,7 @@ from splitbrain.harness.check.assessment import lacks_only_time
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED
+from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.assessment.rows import (
@@ -267,6 +268,8 @@ def _describe_takeovers(results: Results) -> list[str]:
 def _describe_missed_takeover(row: AssessedRow, own: Results) -> str:
     cost = find_main_cost(own)
     if cost is None or row.fault_s is None or own.cut_short:
+        return ""
+    if NO_FAILOVER in own.broken:  # the finding says it
         return ""
     absence = f"in the {format_seconds(row.fault_s)} that it was away"
     if get_expectation(row.failure) is Expectation.TAKEOVER and cost.primaries and not row.new_primary:
