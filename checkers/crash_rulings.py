@@ -37,7 +37,10 @@ def rule_on_ends(ends: Sequence[ProcessEnd], scene: CrashScene) -> Iterator[tupl
     """Yield each end with its ruling."""
     if not ends:
         return
-    orderly = {str(fault.invoked): Ruling.LEAVING for fault in scene.faults if fault.impact.disk == "removed"}
+    removals = [
+        fault for fault in scene.faults if fault.impact.disk == "removed" and fault.kind != "compose_down"
+    ]  # no node leaves in that
+    orderly = {str(fault.invoked): Ruling.LEAVING for fault in removals}
     orderly |= {str(fault.invoked): Ruling.STOPPING for fault in scene.faults if fault.impact.runs_command}
     for end, tokens in _pair_with_allowances(ends, scene.events):
         yield end, _rule(end, {orderly.get(token, Ruling.NOTHING) for token in tokens}, scene)

@@ -2,6 +2,9 @@
 
 import pytest
 
+from splitbrain.harness.check.assessed_row import judge_row
+from splitbrain.harness.report.assessment.rows import format_row_verdict
+from splitbrain.harness.store.assessment import Part
 from testkit.simulation.recreation import DATA_FOLDER, PARENT_FOLDER
 from testkit.simulation.running import run
 from testkit.simulation.stores import Store
@@ -53,3 +56,9 @@ def test_the_finding_does_not_stop_the_episodes(tmp_path):
     assessment = run(tmp_path, Store(mounts_data=False), "--nemesis", "assess,default,recreate")
     assert assessment.rows["recreate"].valid is False
     assert [episodes.valid for episodes in assessment.results.assessed.episodes] == [True]
+
+
+def test_a_cache_stays_a_cache_in_a_throwaway_project(tmp_path):
+    own = run(tmp_path, THROWAWAY, *ONLY_THE_ROW).get_part("recreate").results
+    row = judge_row(Part("cache", "recreate", ""), own, is_cache=True, accepted={})
+    assert (format_row_verdict(row, own), row.cures) == ("cache loss", [])

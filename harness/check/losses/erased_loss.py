@@ -22,6 +22,7 @@ from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, LOSS_OCCASION, LO
 from splitbrain.harness.core.protocols.recreation import RECREATION_DOUBT, SET_UP_AGAIN
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Reason, Verdict
+from splitbrain.harness.store.results import Results
 
 THROWAWAY = "a throwaway project: no restart policy, and no named volume or bind mount for data"
 OCCASION = "it is taken down and up"
@@ -41,6 +42,11 @@ def judge_erased_loss(
         verdicts = {name: _withhold(verdict, reason) if verdict.valid is False else verdict for name, verdict in verdicts.items()}
         verdicts[RECREATION_DOUBT] = Verdict("unknown", reasons=[reason])
     return verdicts
+
+
+def has_lost_as_throwaway(results: Results) -> bool:
+    """Return whether a run's loss was excused because its project is a throwaway one."""
+    return any((checker.get("facts") or {}).get(LOSS_OCCASION) == OCCASION for checker in results.checkers.values())
 
 
 def _excuse(case: Case, checker: Checker, verdict: Verdict) -> Verdict:

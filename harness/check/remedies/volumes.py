@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import PurePosixPath
 
+from splitbrain.harness.check.losses.erased_loss import has_lost_as_throwaway
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES
 from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES
 from splitbrain.harness.clusters.attached.data_folders import SHARED_FOLDER
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.erasure import Erasure, Events, Place, explains_loss, read_erasure
-from splitbrain.harness.core.fault_costs import LOSS_OCCASION
 from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.protocols.recreation import Backing, ServiceStorage
 from splitbrain.harness.core.util.node_labels import find_nodes_event
@@ -39,7 +39,7 @@ def add_volume_fixes(events: Events, results: Results) -> None:
     if erasure is None:
         return
     fixes = list_volume_fixes(erasure, events)
-    if any(LOSS_OCCASION in (checker.get("facts") or {}) for checker in results.checkers.values()):
+    if has_lost_as_throwaway(results):
         results.cures += fixes
     elif results.valid is not False:
         return

@@ -468,8 +468,8 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
 
     def _find_offers(self) -> Sequence[Mechanism]:
         with self._connected_engine.translate_errors("inspecting the images"):
-            if self._copy_editor is not None:
-                return self._copy_editor.list_mechanisms()
+            if self._copy_editor is not None and self._copy_recreator is not None:
+                return [*self._copy_editor.list_mechanisms(), self._copy_recreator.describe_mechanism()]
             how = "a new container from the other version's image, with the same volume and address"
             return version_mechanisms(
                 self.spec.target, bool(self.spec.attach), how, lambda target: bool(self._connected_engine.image_id(self._image(target)))

@@ -44,6 +44,7 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
     _roster: Roster | None = None  # only of attached containers
     _health: ProjectHealth | None = None  # likewise
     _copy_editor: CopyEditor | None = None
+    _copy_recreator: CopyRecreator | None = None
     _copy_mover: CopyMover | None = None
     _admitted: Sequence[Node] = ()
 
@@ -53,7 +54,9 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
         if self.spec.attach.copy is not None:
             self.editor = self._copy_editor = CopyEditor(engine, self.spec.attach.copy, cluster, self._containers, self._roster)
             self.mover = self._copy_mover = CopyMover(engine, cluster, self._containers)
-            self.recreator = CopyRecreator(engine, self.spec.attach.copy, cluster, self._containers, self._leave_down)
+            self.recreator = self._copy_recreator = CopyRecreator(
+                engine, self.spec.attach.copy, cluster, self._containers, self._leave_down
+            )
 
     def _leave_down(self, node: str) -> None:
         self.finished |= {node}  # so that no heal starts it

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import re
 import time
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
@@ -46,6 +46,7 @@ class ChangingCluster(Cluster, Protocol):
     """What the roster needs of its cluster."""
 
     spec: ClusterSpec
+    finished: Set[str]
 
     async def admit(self, node: Node, why_apart: str) -> None: ...
 

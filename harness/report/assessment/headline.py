@@ -79,6 +79,8 @@ def _list_costs(results: Results, service: AssessedService) -> Iterator[str]:
 
 def _describe_unpromised(results: Results, service: AssessedService) -> str:
     """Return the end of a service's clause if it has losses that its manual or its project allows; else ""."""
+    if service.cache:  # its clause says that it loses writes
+        return ""
     clauses = []
     for row in (*results.assessment, *get_assessed(results).episodes):
         if row.service == service.name and row.lost and (why := explain_unpromised_loss(results.parts[row.part])):

@@ -202,7 +202,7 @@ def _describe_accepted(row: AssessedRow, own: Results) -> Iterator[str]:
 
 
 def _describe_unpromised(row: AssessedRow, own: Results) -> Iterator[str]:
-    if explain_unpromised_loss(own):
+    if explain_unpromised_loss(own) and not any(finding.is_cache_loss for finding in row.findings):
         yield "this loss fails nothing; with --max-loss 0s it does, and the verdict names the fix"
 
 

@@ -266,11 +266,13 @@ def format_row_verdict(row: AssessedRow, own: Results) -> str:
         return "invalid"
     if row.valid is not True:
         return "too short" if lacks_only_time(row) else "unknown"
+    if row.findings and all(finding.is_cache_loss for finding in row.findings):
+        return "cache loss"
     if explain_unpromised_loss(own):
         return "not promised"
     if any(finding.accepted for finding in row.findings) or describe_accepted_loss(own):
         return "accepted"
-    return "cache loss" if row.findings else "valid"
+    return "valid"
 
 
 def format_seconds(seconds: float) -> str:

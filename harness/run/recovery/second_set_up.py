@@ -8,6 +8,7 @@ if no node has kept anything.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import threading
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
@@ -18,9 +19,11 @@ from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.recreation import RECREATION_DOUBT, SET_UP_AGAIN, RepeatsSetUp
 from splitbrain.harness.core.readiness import RETRY_INTERVAL_S, retry_hook, start_ready_timeout
+from splitbrain.harness.core.util.deadlines import finish_all
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
 
+MAX_START_S = 30.0
 REPEATED = "`down` and `up` also erased what the set-up command had made, so Splitbrain ran that command again"
 NOT_REPEATED = "the set-up command was not run again after `down` and `up`, since some data had survived"
 
@@ -39,7 +42,7 @@ class SecondSetUp:
         self._was_withheld = False
 
     async def run(self) -> None:
-        """Set the system up if it needs that."""
+        """Set the system up if it needs that, and wait for its start."""
         erasure = read_erasure(self._events.seen)
         if erasure is None:
             return
@@ -47,10 +50,17 @@ class SecondSetUp:
             await self._try_set_up(is_throwaway=erasure.is_throwaway)
         else:
             self._was_withheld = bool(self._plan.set_up)
+        await self._await_first_start()
         if self._plan.via and erasure.has_hit_holders:
             deadline = start_ready_timeout(self._system.target)
             while deadline.left() and await self._open_client():
                 await asyncio.sleep(RETRY_INTERVAL_S)
+
+    async def _await_first_start(self) -> None:
+        """Give the servers time to start, in which their restart policies may act. The run's own wait judges them afterwards."""
+        limit_s = min(MAX_START_S, float(self._system.target.opt["ready_timeout"]))
+        with contextlib.suppress(SplitbrainError):
+            await finish_all(self._system.serves(node, limit_s) for node in self._system.names)
 
     def on_event(self, event: Mapping[str, Any]) -> None:
         """Warn once if a node may stay broken for want of the set-up command."""

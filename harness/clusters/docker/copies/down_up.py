@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import threading
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -43,8 +44,21 @@ class CopyProject:
         self._engine, self._api, self._copy, self._owner_pid = engine, engine.api, copy, owner_pid
         self._model: Model = json.loads(Path(copy.file).read_bytes())
 
+    def explain_other_containers(self) -> str:
+        """Return how the containers differ from those that `up` would create, or "". A job may have been removed."""
+        counts = Counter(container["Labels"][SERVICE] for container in self._list_containers())
+        services = self._model["services"]
+        if unknown := sorted(counts.keys() - services.keys()):
+            return f"{unknown[0]} was added after the start, which `up` would not repeat"
+        for name, service in services.items():
+            if name not in self._copy.jobs and counts[name] != count_replicas(service):
+                return f"{name} was scaled after the start, which `up` would not repeat"
+        return ""
+
     def describe_storage(self) -> ProjectStorage:
         """Return where the original keeps its files. Raise Unsupported if `up` would not bring back the same containers."""
+        if why := self.explain_other_containers():
+            raise Unsupported(why)
         containers = self._inspect_containers()
         running = [each for each in containers if each["State"]["Status"] == "running"]
         nodes = [Node(each["Id"], index, _get_service(each), each["Name"].lstrip("/")) for index, each in enumerate(running)]
@@ -52,8 +66,6 @@ class CopyProject:
         services = {}
         for name, service in self._model["services"].items():
             own = [each for each in containers if _get_service(each) == name]
-            if len(own) != count_replicas(service):
-                raise Unsupported(f"{name} has been scaled since the start, which `up` would not repeat")
             storage = services[name] = describe_service(own, self._list_backings(name))
             storage.borrows_mounts = bool(service.get("volumes_from"))
             storage.data_folders = sorted({folder for node in nodes if node.role == name for folder in seen[node.name].data_folders})
@@ -115,8 +127,10 @@ class CopyProject:
         return [mount["Name"] for mount in volumes if backings.get(mount["Destination"]) in DISCARDED_VOLUMES]
 
     def _inspect_containers(self) -> list[Inspection]:
-        listed = self._api.containers(all=True, filters={"label": [f"{PROJECT}={self._copy.project}", f"{ONEOFF}=False"]})
-        return [self._api.inspect_container(container["Id"]) for container in listed]
+        return [self._api.inspect_container(container["Id"]) for container in self._list_containers()]
+
+    def _list_containers(self) -> list[Mapping[str, Any]]:
+        return list(self._api.containers(all=True, filters={"label": [f"{PROJECT}={self._copy.project}", f"{ONEOFF}=False"]}))
 
 
 def describe_service(containers: Sequence[Inspection], backings: Mapping[str, Backing]) -> ServiceStorage:

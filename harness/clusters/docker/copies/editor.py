@@ -13,7 +13,6 @@ from docker.errors import DockerException
 from splitbrain.harness.clusters.docker.attach import find_nodes
 from splitbrain.harness.clusters.docker.copies.hooks import ServiceHooks
 from splitbrain.harness.clusters.docker.copies.recreation import CopyContainers
-from splitbrain.harness.clusters.docker.copies.recreator import RECREATION
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
@@ -53,7 +52,7 @@ class CopyEditor:
         if not images:
             mend = 'write a schedule with fault = "upgrade" and image = "NAME:TAG"'
             version = Mechanism("version", works=False, why="on a copy it needs the new image", mend=mend)
-        return [version, Mechanism("membership", "containers are removed, or made anew with empty volumes"), RECREATION]
+        return [version, Mechanism("membership", "containers are removed, or made anew with empty volumes")]
 
     async def inspect(self, node: str) -> Container:
         if any(self._cluster.fall_with([node])):  # they refer to its container's id

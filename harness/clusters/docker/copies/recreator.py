@@ -43,12 +43,19 @@ class CopyRecreator:
         self._jobs_s = 0.0
         self.after_up: Callable[[], Awaitable[None]] | None = None
 
+    def describe_mechanism(self) -> Mechanism:
+        """Return whether `up` would bring back the same containers. This blocks, and Docker's exceptions propagate."""
+        why = self._project.explain_other_containers()
+        return Mechanism(RECREATION_EFFECT, works=False, why=why) if why else RECREATION
+
     async def take_down(self, token: str) -> Evidence:
         """Stop and remove all containers."""
         async with self._lock:
             storage = await self._call("inspecting the copy", self._project.describe_storage)
             self._jobs_s = await self._call("inspecting the copy", self._project.measure_jobs_s)
-            self._cluster.plane.owe(token, self._bring_up)
+            # A server may exit until what it needs has started. To try again is the job of its policy.
+            retrying = [node.name for node in self._cluster.nodes if storage.services[node.role].has_restart_policy]
+            self._cluster.plane.owe(token, self._bring_up, leaving=retrying)
             self._is_removed = False
             try:
                 await self._call_with_limit("stopping the copy", self._stop, STEP_LIMIT_S)

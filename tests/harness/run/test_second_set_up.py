@@ -1,0 +1,80 @@
+"""A set-up is repeated after `down` and `up` only if no node has kept any data."""
+
+import asyncio
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+import splitbrain as sb
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, RECREATION_DOUBT, SET_UP_AGAIN, Backing, ServiceStorage
+from splitbrain.harness.run.recovery import second_set_up
+from splitbrain.harness.store.events import EventLog
+from splitbrain.harness.store.plan import Plan
+
+KEPT = ServiceStorage({"/data": Backing.NAMED_VOLUME}, ["/data"], ["/data"])
+ERASED = ServiceStorage(data_folders=["/data"], has_restart_policy=True)
+THROWAWAY = ServiceStorage(data_folders=["/data"])
+
+
+@pytest.fixture
+def bring_up(tmp_path, monkeypatch):
+    """Return a function that plays the end of `up`, and returns the steps that were taken and the events."""
+
+    def play(*storages, error=None, via=""):
+        steps = []
+
+        async def repeat_command(_):
+            steps.append("command")
+            if error is not None:
+                raise error
+
+        async def retry_hook(target, name, cluster, folder):
+            steps.append(name)
+
+        async def open_client():
+            steps.append("client")
+            return ""
+
+        monkeypatch.setattr(second_set_up.SecondSetUp, "_repeat_command", repeat_command)
+        monkeypatch.setattr(second_set_up, "retry_hook", retry_hook)
+        services = {f"db{number}": storage for number, storage in enumerate(storages)}
+        events = EventLog(tmp_path / "events.jsonl")
+        events.emit("nodes", {"roles": {name: name for name in services}, "serving": list(services)})
+        events.emit(PROJECT_DOWN, {"services": msgspec.to_builtins(services)})
+        system = SimpleNamespace(target=sb.Target({"ready_timeout": 1.0}), cluster=None, names=[])
+        step = second_set_up.SecondSetUp(Plan("", set_up="form", via=via), system, system, events, tmp_path, open_client)
+        events.listeners.append(step.on_event)
+        asyncio.run(step.run())
+        return steps, events
+
+    return play
+
+
+def list_kinds(events):
+    kinds = [event["event"] for event in events.seen]
+    return kinds[kinds.index(PROJECT_DOWN) + 1 :]
+
+
+def test_an_empty_system_gets_the_command_and_then_the_set_up_of_its_target(bring_up):
+    steps, events = bring_up(ERASED, ERASED)
+    assert (steps, list_kinds(events)) == (["command", "set_up"], ["warning", SET_UP_AGAIN])
+
+
+def test_a_system_with_data_gets_neither_and_is_told_so_only_if_it_stays_broken(bring_up):
+    steps, events = bring_up(KEPT, ERASED)
+    assert (steps, list_kinds(events)) == ([], [])
+    events.emit("not-recovered", {"node": "db1"})
+    assert events.seen[-1]["says"] == second_set_up.NOT_REPEATED
+
+
+@pytest.mark.parametrize(("storage", "kind"), [(THROWAWAY, RECREATION_DOUBT), (ERASED, "warning")])
+def test_a_failed_set_up_is_no_finding_against_a_throwaway_project(bring_up, storage, kind):
+    _, events = bring_up(storage, error=SetupError("it failed"))
+    assert list_kinds(events) == [kind, SET_UP_AGAIN]
+
+
+def test_behind_a_proxy_one_client_connects_directly_to_create_the_tables(bring_up):
+    steps, _ = bring_up(ERASED, via="proxy")
+    assert steps[-1] == "client"
