@@ -6,7 +6,7 @@ Only these names are public and stable. Every module below `splitbrain` is priva
                  UnsweptAction,
                  Compacted; its consistency model: Promise, OBJECTS, TRANSACTIONS; detection in containers: Container, Instance, Survey;
                  connection URLs: Url, Server; a store without a server: Embedded; a setting that a verdict can blame: Risk;
-                 its replication: NotLeader, Shard, SnapshotLogs, Recycling
+                 its replication: NotLeader, Shard, SnapshotLogs, Recycling; a full disk: FullDiskActions
     invariants   over the status of a target's nodes: NeverDecreases, OneVotePerTerm, OneLeaderPerTerm, SameStateAtIndex; your own: Holds,
                  HoldsOverTime; their base class: StatusInvariant
     a workload   Workload, WorkloadContext, Completion, Require, CheckerSpec, Op, on_every_node, insist; modules: capabilities, generators
@@ -71,6 +71,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.fault import View as View
     from splitbrain.harness.core.protocols.fault_backend import ClockChange as ClockChange
     from splitbrain.harness.core.protocols.fault_backend import FaultPlane as FaultPlane
+    from splitbrain.harness.core.protocols.full_disk import FullDiskActions as FullDiskActions
     from splitbrain.harness.core.protocols.impact import Impact as Impact
     from splitbrain.harness.core.protocols.log_recycling import Recycling as Recycling
     from splitbrain.harness.core.protocols.maintenance import UnsweptAction as UnsweptAction
@@ -140,6 +141,7 @@ _HOME = {
     "FaultPlane": "splitbrain.harness.core.protocols.fault_backend",
     "FinalRead": "splitbrain.harness.core.protocols.conditions",
     "Format": "splitbrain.harness.history.format",
+    "FullDiskActions": "splitbrain.harness.core.protocols.full_disk",
     "History": "splitbrain.harness.history.history",
     "Holds": "splitbrain.harness.core.protocols.status",
     "HoldsOverTime": "splitbrain.harness.core.protocols.status",

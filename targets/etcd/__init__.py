@@ -21,13 +21,14 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
+from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.maintenance import UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.status import StatusInvariant
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Wheel
 from splitbrain.targets.database import PASSWORD_OPTION, Database, build_snapshot_option, filter_servers
-from splitbrain.targets.etcd import attached, fixes
+from splitbrain.targets.etcd import attached, fixes, full_disk
 from splitbrain.targets.etcd.client import CLIENT_PORT, EtcdClient
 from splitbrain.targets.etcd.container_members import ContainerMembers
 from splitbrain.targets.etcd.coordination import CoordinatingClient
@@ -213,6 +214,10 @@ class Etcd(Database):
     def peer_url(self, site: Site, node: Node) -> str:
         """Return the URL at which peers reach a member. It also identifies the member."""
         return _format_url(site.address(node), PEER_PORT)
+
+    def full_disk_actions(self) -> FullDiskActions:
+        """Return large writes."""
+        return FullDiskActions(full_disk.write_ballast)
 
     async def version(self, access: Access) -> str:
         """Return the version from the member's status."""

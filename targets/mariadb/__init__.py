@@ -17,13 +17,14 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.isolation import IsolationTable
 from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
 from splitbrain.harness.core.protocols.target import Access, Leaders, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, answers_after_pause
-from splitbrain.targets.mariadb import detect, fixes, preflight, start, tables, topology
+from splitbrain.targets.mariadb import detect, fixes, full_disk, preflight, start, tables, topology
 from splitbrain.targets.mariadb.client import DEFAULT_GROUP_CONSISTENCY, DEFAULT_SYNC_WAIT, MariadbClient
 from splitbrain.targets.mariadb.connection import PORT, load_library
 from splitbrain.targets.mariadb.dialect import DIALECT
@@ -226,6 +227,15 @@ class Mariadb(SqlDatabase):
         if self.settings()["cluster"] in ("galera", "multi-primary"):
             return []
         return await super().primaries(site)
+
+    def full_disk_actions(self) -> FullDiskActions:
+        """Return large inserts, and the wait for the binary log."""
+        return FullDiskActions(full_disk.write_ballast, full_disk.await_commit)
+
+    async def read_clock(self, access: Access) -> float | None:
+        """Return the server's time."""
+        async with topology.connect(access) as connection:
+            return float((await connection.ask("select @@timestamp"))[0][0])
 
     async def version(self, access: Access) -> str:
         """Return the server's version. The other product is marked as such, since reports put the target's name before the version."""

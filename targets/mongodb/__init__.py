@@ -13,11 +13,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import Promise
 from splitbrain.harness.core.protocols.shards import Shard
@@ -33,7 +35,7 @@ from splitbrain.targets.database import (
     find_run_ids,
     require_primaries,
 )
-from splitbrain.targets.mongodb import collection, detect, fixes, preflight, reach, sharded_preflight, sharding, start, topology
+from splitbrain.targets.mongodb import collection, detect, fixes, full_disk, preflight, reach, sharded_preflight, sharding, start, topology
 from splitbrain.targets.mongodb.client import DocumentClient, MongoClient, RouterOnlyClient
 from splitbrain.targets.mongodb.connection import PORT, load_library
 from splitbrain.targets.mongodb.promises import PROMISES
@@ -179,6 +181,16 @@ class Mongodb(Database):
             return UnsweptAction(send)
 
         return {"checkpoint": make_action({"fsync": 1}), "step-down": make_action({"replSetStepDown": 2, "secondaryCatchUpPeriodSecs": 1})}
+
+    def full_disk_actions(self) -> FullDiskActions:
+        """Return large inserts with checkpoints."""
+        return FullDiskActions(full_disk.write_ballast)
+
+    async def read_clock(self, access: Access) -> float | None:
+        """Return the server's time."""
+        async with topology.connect(topology.omit_login(access)) as connection:
+            shown: datetime = (await connection.ask("admin", {"isMaster": 1}))["localTime"]
+        return shown.replace(tzinfo=UTC).timestamp()
 
     async def version(self, access: Access) -> str:
         """Return the version that the server reports, or its router's if the server refuses the login."""

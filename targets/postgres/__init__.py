@@ -18,6 +18,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.isolation import IsolationTable
 from splitbrain.harness.core.protocols.promise import Promise
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
@@ -32,7 +33,7 @@ from splitbrain.targets.database import (
     build_snapshot_option,
     serving_nodes,
 )
-from splitbrain.targets.postgres import detect, fixes, preflight, start, tables, topology
+from splitbrain.targets.postgres import detect, fixes, full_disk, preflight, start, tables, topology
 from splitbrain.targets.postgres.client import NEXT_ID_SQL, PostgresClient
 from splitbrain.targets.postgres.connection import PORT, load_library
 from splitbrain.targets.postgres.dialect import DIALECT, FIRST_VERSIONS
@@ -223,6 +224,14 @@ class Postgres(SqlDatabase):
         ((position,),) = await topology.ask(access._replace(node=primary), "select pg_current_wal_lsn()::text")
         ((behind,),) = await topology.ask(access, REPLAY_LAG_SQL, position)
         return None if behind is not None and behind <= 0 else f"{behind} bytes behind the primary"
+
+    def full_disk_actions(self) -> FullDiskActions:
+        """Return the switch to a new WAL segment."""
+        return FullDiskActions(full_disk.use_up_segment)
+
+    async def read_clock(self, access: Access) -> float | None:
+        """Return the server's time."""
+        return float((await topology.ask(access, "select extract(epoch from clock_timestamp())"))[0][0])
 
     async def version(self, access: Access) -> str:
         """Return the version that the server reports."""

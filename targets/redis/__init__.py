@@ -16,6 +16,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.log_recycling import Recycling
 from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
@@ -34,7 +35,7 @@ from splitbrain.targets.database import (
     find_run_ids,
     serving_nodes,
 )
-from splitbrain.targets.redis import detect, fixes, standing_risks, start, topology
+from splitbrain.targets.redis import detect, fixes, full_disk, standing_risks, start, topology
 from splitbrain.targets.redis.backlog import overrun_backlog
 from splitbrain.targets.redis.client import SCAN_PAGE_SIZE, RedisClient
 from splitbrain.targets.redis.connection import DOCS_URL, RedisConnection, load_library
@@ -295,6 +296,15 @@ class Redis(Database):
     def maintenance(self) -> Mapping[str, Action]:
         """Return the rewrite of the append-only file or the snapshot."""
         return {"rewrite": UnsweptAction(rewrite_data_file)}
+
+    def full_disk_actions(self) -> FullDiskActions:
+        """Return snapshots, for a server without an append-only file."""
+        return FullDiskActions(full_disk.write_to_disk, full_disk.repeat_snapshot)
+
+    async def read_clock(self, access: Access) -> float | None:
+        """Return the server's time."""
+        seconds, microseconds = await topology.ask(access, "TIME")
+        return int(seconds) + int(microseconds) / 1e6
 
     async def version(self, access: Access) -> str:
         """Return the version from INFO."""

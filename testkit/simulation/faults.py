@@ -5,13 +5,25 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.protocols.fault_backend import Evidence, HealEvidence, Mechanism, NodeEvidence, Pair, UndoEvidence
+from splitbrain.harness.core.protocols.fault_backend import ClockChange, Evidence, HealEvidence, Mechanism, NodeEvidence, Pair, UndoEvidence
 from testkit.simulation.replication import Shard
-from testkit.simulation.servers import CUT, DOWN, PAUSED, Effect, Server
+from testkit.simulation.servers import CUT, DOWN, FULL, PAUSED, SKEWED, Effect, Server
 from testkit.simulation.world import World
 
 MECHANISM = "simulated"
-EFFECTS = ("address", "links", "clients", "process", "host-restart", "process-crash", "pause", "disk:power", "recreation")
+EFFECTS = (
+    "address",
+    "links",
+    "clients",
+    "process",
+    "host-restart",
+    "process-crash",
+    "pause",
+    "disk:power",
+    "recreation",
+    "disk:full",
+    "clock",
+)
 
 
 class SimulatedFaults:
@@ -40,8 +52,14 @@ class SimulatedFaults:
     async def stop(self, token: str, nodes: Sequence[str], limit_s: float) -> Evidence:
         return self._strike(token, DOWN, nodes, Shard.shut_down)
 
-    async def disk(self, token: str, nodes: Sequence[str], power: Any) -> Evidence:
+    async def disk(self, token: str, nodes: Sequence[str], power: Any = None, full: Any = None) -> Evidence:
+        if full is not None:
+            return self._strike(token, FULL, nodes)
         return self._strike(token, DOWN, nodes, lambda shard, server: shard.cut_power(server, token))
+
+    async def skew(self, token: str, clocks: Mapping[str, ClockChange]) -> Evidence:
+        self._world.offsets_s |= {node: change.offset_ns / 1e9 for node, change in clocks.items()}
+        return self._strike(token, SKEWED, list(clocks))
 
     async def settle_disks(self) -> None:
         self._world.advance()

@@ -6,7 +6,7 @@ from bisect import bisect_right
 from collections.abc import Iterable
 from typing import Any
 
-from testkit.simulation.servers import Conditions, Server, Write
+from testkit.simulation.servers import FULL, Conditions, Server, Write
 from testkit.simulation.stores import COPY_LAG_S, FAILOVER_S, LEASE_S, NEWS_LAG_S, SYNC_LAG_S, Store
 
 
@@ -32,13 +32,22 @@ class Shard:
 
     def accepts_writes(self, primary: Server) -> bool:
         """Return whether a primary would acknowledge a write now."""
+        if self._store.checks_space and self.lacks_space(primary):
+            return False
         if not self._store.waits_for_replicas:
             return True
         return self._is_majority(self._list_followers(primary) if self._store.fences else self._list_peers(primary))
 
+    def lacks_space(self, server: Server) -> bool:
+        """Return whether a server cannot store a write."""
+        return self._store.needs_space and self._conditions.has(FULL, server.name)
+
     def write(self, primary: Server, key: str, element: Any) -> Write:
         """Store a write that the primary accepts."""
         write = Write(key, element, primary.name, self._conditions.now)
+        if self.lacks_space(primary):
+            write.lost_to, write.lost_at = frozenset(self._conditions.effects), write.at
+            return write
         primary.log.append(write)
         if self._store.syncs:
             primary.synced = len(primary.log)
@@ -79,9 +88,9 @@ class Shard:
 
     def tick(self, tick_s: float) -> None:
         """Let the servers do their periodic work."""
-        for primary in self.list_primaries():
+        for primary in self._list_working_primaries():
             self._check_role(primary, tick_s)
-        for primary in self.list_primaries():
+        for primary in self._list_working_primaries():
             self._replicate(primary, 0.0 if self._store.waits_for_replicas else COPY_LAG_S)
         for server in filter(self._conditions.is_awake, self.servers):
             server.synced = max(server.synced, self._count_older(server.log, SYNC_LAG_S))
@@ -89,6 +98,9 @@ class Shard:
             self._hold_election()
         elif not (first := self.servers[0]).leads and self._conditions.is_awake(first):
             self._appoint(first, [first], self._list_recent_faults(first.heard_at))
+
+    def _list_working_primaries(self) -> list[Server]:
+        return [primary for primary in self.list_primaries() if primary.wakes_at <= self._conditions.now]
 
     def _list_peers(self, server: Server) -> list[Server]:
         """Return the servers that it reaches, including itself."""

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 DOWN, PAUSED, CUT = "down", "paused", "cut"
+SKEWED, FULL = "skewed", "full"
 
 
 @dataclass(eq=False)
@@ -38,6 +39,7 @@ class Server:
     heard_at   when it last heard from a primary
     alone_s    as a primary: for how long it has run without a majority
     outdated_s as a primary: for how long it has been in touch with a server that knows a later term
+    wakes_at   as a primary: until then it neither contacts the others nor checks its role, but it serves its clients
     """
 
     name: str
@@ -54,6 +56,7 @@ class Server:
     heard_at: float = 0.0
     alone_s: float = 0.0
     outdated_s: float = 0.0
+    wakes_at: float = 0.0
 
 
 class Effect(NamedTuple):

@@ -40,6 +40,10 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     resyncs        a follower whose log the primary has recycled gets a snapshot; otherwise it only repeats STUCK_LINE
     mounts_data    a named volume holds each server's data; otherwise it is one folder too high, so `down` erases the data
     is_throwaway   its project has neither volumes nor restart policies
+    steady_timers  a primary's timers are monotonic; otherwise they wait for a wall clock that has jumped back
+    checks_space   a primary with a full disk refuses writes; otherwise it acknowledges and drops them
+    obeys_skew     a clock fault reaches a server; otherwise it goes on reporting the true time
+    needs_space    a server notices a full disk; otherwise it has preallocated all that it needs
 
     names_shards   its target tells the run which nodes form a shard
     misses_first_poll  the last shard does not answer the first poll for the primaries
@@ -70,6 +74,10 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     resyncs: bool = True
     mounts_data: bool = True
     is_throwaway: bool = False
+    steady_timers: bool = True
+    checks_space: bool = True
+    obeys_skew: bool = True
+    needs_space: bool = True
 
     names_shards: bool = True
     misses_first_poll: bool = False

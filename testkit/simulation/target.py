@@ -137,6 +137,19 @@ class SimulatedStore(sb.Target):
         world.recycle_log(world.servers[access.node.name])
         return sb.Recycling(symptom=STUCK_LINE, risk=SHORT_LOG)
 
+    async def read_clock(self, access: sb.Access) -> float:
+        world = get_world(access.site)
+        offset_s = world.offsets_s.get(access.node.name, 0.0) if world.store.obeys_skew else 0.0
+        return world.conditions.now + offset_s
+
+    def full_disk_actions(self) -> sb.FullDiskActions:
+        async def press(access: sb.Access) -> None:
+            world = get_world(access.site)
+            if any(shard.lacks_space(world.servers[access.node.name]) for shard in world.shards):
+                raise sb.Definite("No space left on device")
+
+        return sb.FullDiskActions(press)
+
     async def ready(self, access: sb.Access) -> str | None:
         world = get_world(access.site)
         server = world.servers[access.node.name]

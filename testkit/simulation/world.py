@@ -11,7 +11,7 @@ from typing import Any
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of
 from splitbrain.harness.core.util import clock
 from testkit.simulation.replication import Shard
-from testkit.simulation.servers import CUT, DOWN, Conditions, Effect, Server, Write
+from testkit.simulation.servers import CUT, DOWN, SKEWED, Conditions, Effect, Server, Write
 from testkit.simulation.stores import START_S, Store
 from testkit.simulation.truth import LostWrite, Truth, update_periods
 
@@ -34,6 +34,7 @@ class World:
         self._next_tick = self.conditions.now
         self._starting: dict[str, list[str]] = {}  # node -> the faults after which it has not begun to serve yet
         self._led_before: set[str] = set()  # the nodes that were primary when they went down
+        self.offsets_s: dict[str, float] = {}  # node -> how far its wall clock is ahead
         self.begin_run()
 
     def begin_run(self) -> None:
@@ -115,6 +116,8 @@ class World:
     def lift(self, fault: str) -> None:
         """End a fault, and start the nodes that nothing else keeps down."""
         effect = self.conditions.effects.pop(fault, None)
+        if effect is not None and effect.kind == SKEWED:
+            self._set_clocks_back(effect.subjects)
         if effect is not None and effect.kind == DOWN:
             for node in sorted(effect.subjects):
                 self._starting.setdefault(node, []).append(fault)
@@ -127,6 +130,12 @@ class World:
 
     def _isolates_controller(self, effect: Effect) -> bool:
         return effect.kind == CUT and self.controller is not None and all(self.controller.name in pair for pair in effect.subjects)
+
+    def _set_clocks_back(self, nodes: Iterable[str]) -> None:
+        for node in nodes:
+            offset_s = self.offsets_s.pop(node, 0.0)
+            if not self.store.steady_timers:
+                self.servers[node].wakes_at = self.conditions.now + offset_s
 
     def _start(self, server: Server) -> None:
         is_follower = server is not self.controller and server.name not in self._led_before

@@ -23,6 +23,8 @@ SHARDED = Store(shards=2, waits_for_replicas=False)
 MISPLACED_VOLUME = Store(mounts_data=False)
 FAILED_OVER = Store(waits_for_replicas=False, syncs=False)
 HASTY_CONTROLLER = Store(controller=True, waits_for_replicas=False, trusts_primary=False)
+SLEEPER = Store(waits_for_replicas=False, steady_timers=False)
+HEEDLESS = Store(checks_space=False)
 NEMESES = {
     FORGETFUL: "assess,replica-absence",
     MISPLACED_VOLUME: "assess,recreate",
@@ -33,6 +35,8 @@ NEMESES = {
     VOLATILE: "assess,primary-crash",
     NOT_RESTARTED: "assess,reboot",
     STUCK_STANDBY: "assess,replica-restart,primary-stop",  # each row that restarts a follower would wait for it
+    SLEEPER: "assess,clock-step",
+    HEEDLESS: "assess,disk-full",
 }
 
 FAILING = {
@@ -47,6 +51,8 @@ FAILING = {
     "replica-absence": FORGETFUL,
     "reboot": NOT_RESTARTED,
     "coordinator-down": HASTY_CONTROLLER,
+    "clock-step": SLEEPER,
+    "disk-full": HEEDLESS,
     "power-cut": CARELESS,
     "recreate": MISPLACED_VOLUME,
 }

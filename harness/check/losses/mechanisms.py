@@ -15,6 +15,7 @@ from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affec
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.fixes import Mechanism
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.protocols.full_disk import MET_FIELD
 
 SECOND = 1_000_000_000
 LAG_NS = 2 * SECOND  # how far a replica may lag without a fault, and how long a deposed primary may serve between two polls
@@ -43,7 +44,7 @@ class Evidence:
     def __init__(self, timeline: Timeline, fates: Fates, serving: Collection[str]) -> None:
         self.fates, self.serving, self.timeline = fates, frozenset(serving), timeline
         self.faults = [fault for fault in timeline.faults if fault.in_place]
-        self.crashes = [fault for fault in self.faults if fault.impact.crashes]
+        self.crashes = [fault for fault in self.faults if fault.impact.crashes or _has_met_full_disk(fault)]
         self.cuts = [fault for fault in self.faults if fault.impact.disconnects]
         self.struck = {fault.invoked: get_affected_nodes(fault.value) & self.serving for fault in self.faults}
         # A primary that has just restarted has the role before a poll sees it again.
@@ -54,6 +55,11 @@ class Evidence:
         self.total_crashes = {index for down in timeline.all_down if self.serving <= set(down.nodes) for index in down.faults}
         self.takeovers = list(_find_takeovers(timeline, self.faults))
         self.loses_without_crashes = _loses_writes_to_the_end(self)
+
+
+def _has_met_full_disk(fault: FaultInterval) -> bool:
+    """Return whether a server was seen to run out of space. That ends most servers, or makes them drop what they have only in memory."""
+    return bool(fault.evidence.get(MET_FIELD))
 
 
 def _find_takeovers(timeline: Timeline, faults: Sequence[FaultInterval]) -> Iterator[Takeover]:
@@ -106,7 +112,7 @@ def is_last_before(write: Write, crash: FaultInterval, fates: Fates) -> bool:
     """Return whether a write was sent before a crash, and no write that came between them survived."""
     if not _may_have_vanished(write, crash.start, _get_end(crash) + NOTICE_NS):  # replicas may show it until they resynchronize
         return False
-    down_by = _get_end(crash) if crash.over else crash.certain[0]
+    down_by = _get_end(crash) if crash.over or crash.impact.may_crash else crash.certain[0]
     return write.call.time <= down_by and not fates.is_outlived(write, crash.start)
 
 

@@ -8,10 +8,12 @@ from typing import NamedTuple
 
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.losses.mechanisms import Evidence
+from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.core.fixes import Change, Fix, FoundRisk
 from splitbrain.harness.store.results import Results
 
 RESTART, TORN_FILE = "restart", "torn-file"  # the mechanisms of repairs; the second needs a power cut
+FULL_DISK = "full-disk"  # likewise; it needs a disk that was full
 BROKEN_NODE_TYPES = frozenset({"not-recovered", "unexpected-exit"})
 
 
@@ -77,28 +79,57 @@ REPAIRS = (
         Change(obstacle="it needs another image or fixed addresses"),
         is_fatal=False,
     ),
+    Repair(
+        re.compile("Inconsisten(t by consensus|cy detected)"),
+        FULL_DISK,
+        "a Galera member that cannot apply a write leaves the cluster, but keeps running, so no restart policy brings it back",
+        "Restart that member once there is space, and alert on the disks' use and on wsrep_ready",
+        Change(obstacle="no setting makes it rejoin"),
+        "it copies all data from another member",
+        is_fatal=False,
+    ),
+    Repair(
+        re.compile("Turning logging off for the whole duration"),
+        FULL_DISK,
+        "the server could not open its next binary log, and has stopped logging, so its replicas get no more writes",
+        "Restart it once there is space, and rebuild its replicas; on MySQL, set binlog_error_action = ABORT_SERVER",
+        Change(obstacle="the replicas must be rebuilt"),
+    ),
+    Repair(
+        re.compile("alarm:NOSPACE|database space exceeded"),
+        FULL_DISK,
+        "etcd has raised its NOSPACE alarm, and refuses writes until that is disarmed",
+        "Run etcdctl compact, defrag and alarm disarm; then set --auto-compaction-retention, or raise --quota-backend-bytes",
+        Change(obstacle="the alarm is stored with the data"),
+    ),
 )
 
 
 def select_repairs(case: Case, results: Results, evidence: Evidence, risks: Sequence[FoundRisk]) -> list[Fix]:
-    """Return a fix for each known reason that a node has logged since the first crash."""
-    has_bad_disk = any(fault.impact.disk in ("damaged", "failing") for fault in evidence.faults)  # it causes the same lines
-    if not evidence.crashes or has_bad_disk:
-        return []
+    """Return a fix for each known reason that a node has logged since the first fault that can cause it."""
     witnesses = [anomaly.witness for anomaly in results.anomalies if anomaly.type in BROKEN_NODE_TYPES]
     broken = {witness.get("node") for witness in witnesses}
     fixes = []
     for repair in REPAIRS:
-        crashes = [crash for crash in evidence.crashes if repair.mechanism == RESTART or crash.impact.cuts_power]
+        causes = _list_causes(repair, evidence)
         at_risk = [node for found in risks if found.risk.change and repair.needs in found.risk.change.settings for node in found.nodes]
-        if not crashes or (repair.needs and not at_risk):
+        if not causes or (repair.needs and not at_risk):
             continue
-        since = min(crash.start for crash in crashes)
+        since = min(cause.start for cause in causes)
         suspects = [node for node in sorted(evidence.serving) if repair.is_fatal or node in broken]
         quoted = {witness.get("node") for witness in witnesses if repair.line.search(str(witness.get("line", "")))}
         if nodes := [node for node in suspects if node in quoted or _has_logged(case, node, repair.line, since)]:
             fixes.append(Fix(repair.says, repair.action, repair.mechanism, cost=repair.cost, nodes=at_risk or nodes, change=repair.change))
     return fixes
+
+
+def _list_causes(repair: Repair, evidence: Evidence) -> list[FaultInterval]:
+    """Return the run's faults after which a repair's line means what the repair says."""
+    if repair.mechanism == FULL_DISK:
+        return [fault for fault in evidence.faults if fault.kind == "disk_full"]
+    if any(fault.impact.disk in ("damaged", "failing") for fault in evidence.faults):  # a bad disk causes the same lines as a crash
+        return []
+    return [crash for crash in evidence.crashes if repair.mechanism == RESTART or crash.impact.cuts_power]
 
 
 def _has_logged(case: Case, node: str, pattern: re.Pattern[str], since: int) -> bool:

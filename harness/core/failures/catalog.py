@@ -6,6 +6,7 @@ from splitbrain.harness.core.failures.absence import outlast_log
 from splitbrain.harness.core.failures.coordinators import COORDINATOR_DOWN, explain_no_coordinator, hit_coordinators
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
 from splitbrain.harness.core.failures.new_address import explain_no_move, move_primary
+from splitbrain.harness.core.failures.resources import fill_disk, step_clock
 from splitbrain.harness.core.failures.restarts import crash_primary, explain_no_policy
 from splitbrain.harness.core.failures.steps import (
     ABSENCE_S,
@@ -148,6 +149,32 @@ FAILURES = (
         needs=(explain_no_coordinator,),
         copy_only="",
         must_be_named=True,
+        spoils_copy=False,
+        expects=Expectation.RECOVERY,
+        loses_by=(),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
+        name="clock-step",
+        says="{primary}'s clock jumps",
+        manual="The primary's wall clock [jumps ahead, and back](#a-clock-that-jumps).",
+        steps=lambda layout: [step_clock(layout)],
+        needs=(),
+        copy_only="",
+        must_be_named=True,
+        spoils_copy=False,
+        expects=Expectation.RECOVERY,
+        loses_by=(),
+        loses_unreplaced_by=(),
+    ),
+    Failure(
+        name="disk-full",
+        says="{primary}'s disk fills up",
+        manual="The primary's disk [fills up](#a-full-disk) until the server has met that, and is freed again.",
+        steps=lambda layout: [fill_disk(layout)],
+        needs=(),
+        copy_only="only a copy has disks that may be filled: --compose FILE",
+        must_be_named=False,
         spoils_copy=False,
         expects=Expectation.RECOVERY,
         loses_by=(),

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from pathlib import Path
 from random import Random
 from typing import Any, ClassVar, NamedTuple, Protocol
 
@@ -95,6 +96,7 @@ class View(NamedTuple):
     claim_ranks   returns claimant -> a number that is higher for a newer primary, and negative for a deposed one
     poll_problem  returns why `primaries` may have missed one, or ""
     stopped       returns the nodes that a fault keeps without a process; size selectors avoid them if the new fault needs one
+    logs          the run's folder with the nodes' logs
     """
 
     nodes: Sequence[str]
@@ -113,6 +115,7 @@ class View(NamedTuple):
     claim_ranks: Callable[[], Mapping[str, int]] = dict
     poll_problem: Callable[[], str] = str
     stopped: Callable[[], Collection[str]] = frozenset
+    logs: Path | None = None
 
     @property
     def spared(self) -> frozenset[str]:

@@ -21,6 +21,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.protocols.containers import Container, Instance, Launch, Survey
+from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.log_recycling import Recycling
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
@@ -499,6 +500,14 @@ class Target:
         """Return why no primary can be made to recycle its log, or "" if the target has a `recycle_log` of its own."""
         has_own = type(self).recycle_log is not Target.recycle_log
         return "" if has_own else "its target cannot make a primary recycle its log"
+
+    def full_disk_actions(self) -> FullDiskActions:
+        """Return how to make a server need disk space. Without that, only the load can make it meet a full disk."""
+        return FullDiskActions()
+
+    async def read_clock(self, access: Access) -> float | None:
+        """Return the Unix time that this node's server reports, or None. It confirms that a clock step has reached the server."""
+        return None
 
     def unpromised(self) -> Mapping[str, str]:
         """Return the effects of faults that the system does not promise to survive, such as "disk:power", each with the reason.

@@ -81,7 +81,7 @@ class LoadDriver:
         inputs, parts = self._inputs, self._parts
         header = {"splitbrain": 1, "run": inputs.folder.name, "workload": inputs.workload.name, "target": inputs.setup.load_target.name}
         journal = Journal(inputs.folder / "history.jsonl", header)
-        fault_workers = self._faults.make_workers(parts.plane, parts.system)
+        fault_workers = self._faults.make_workers(parts.plane, parts.system, inputs.folder / "logs")
         parts.node_changes.add_fault_workers(fault_workers.values())
         workers: dict[Thread, Any] = dict(enumerate(parts.clients.workers))
         workers.update(fault_workers)

@@ -64,11 +64,11 @@ class Faults:
         events.emit("failover", {"T": setup.failover_s, "settle_s": settle_s, "promised_s": setup.load_target.majority_outage_s})
         record_intentions(events, setup, workload, self.driver, self._elections, self._member_count)
 
-    def make_workers(self, plane: Any, system: SystemState) -> dict[Thread, Any]:
+    def make_workers(self, plane: Any, system: SystemState, logs: Path) -> dict[Thread, Any]:
         """Return the worker of each line of the schedule."""
         running, primaries = system.running, system.primaries
         rng = Random(self._setup.plan.seed)
-        view = View(running.names, running.roles, primaries.ask, rng, system.failover_s, running=running).of(running.cluster)
+        view = View(running.names, running.roles, primaries.ask, rng, system.failover_s, running=running, logs=logs).of(running.cluster)
         view = view._replace(backends=lambda: self._backends, stopped=system.active_faults.list_stopped)
         view = view._replace(claim_ranks=primaries.claims.get_ranks, poll_problem=lambda: primaries.problem)
         workers: dict[Thread, Any] = self.driver.workers(plane, view)

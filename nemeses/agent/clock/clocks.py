@@ -225,6 +225,7 @@ class Clocks:
             return {"pids": [], "in_place": False, "why": f"{node} has no running process: its service is down"}
         mismatch, readings, other_runs = "", dict[int, ClockReading](), set[str]()
         for _ in range(MAX_VERIFY_ATTEMPTS):
+            pids = [process.pid for process in processes if process.is_alive()] or pids  # a connection's process may have ended
             claim_results = self._claim(processes, self._requested_changes(node))  # another harness may have changed the sum
             other_runs = {run for each in claim_results.values() for run in each.others}
             mismatch, readings = _compare_clocks(

@@ -359,6 +359,7 @@ def test_open_risks_are_those_that_the_failure_can_trigger(run, failure, has_fai
 
 TORN_AOF = "# Bad file format reading the append only file appendonly.aof.1.incr.aof: make a backup of your AOF file"
 AHEAD = "[ERROR] Slave I/O: Got fatal error 1236 from master when reading data from binary log"
+EXPELLED = "[ERROR] WSREP: Inconsistency detected: Inconsistent by consensus on 0a1b:57"
 NOT_EMPTY = 'pg_basebackup: error: directory "/data" exists but is not empty'
 
 
@@ -371,6 +372,10 @@ NOT_EMPTY = 'pg_basebackup: error: directory "/data" exists but is not empty'
         ("power", "n2", AHEAD, "other=1", []),  # the log may have been purged
         ("kill", "n2", NOT_EMPTY, "fsync=on", ["pg_basebackup"]),
         ("kill", "n3", NOT_EMPTY, "fsync=on", []),  # its script went on
+        ("disk_full", "n2", EXPELLED, "other=1", ["Restart that member"]),
+        ("kill", "n2", EXPELLED, "other=1", []),
+        ("disk_full", "n2", "applying raft message: etcdserver: mvcc: database space exceeded", "other=1", ["alarm disarm"]),
+        ("disk_full", "n2", NOT_EMPTY, "fsync=on", []),
     ],
 )
 def test_a_node_that_stays_broken_gets_the_fix_for_what_it_logged(run, fault, node, line, setting, advice):

@@ -1,0 +1,41 @@
+"""Makes Redis write to its disk, and tells whether that has failed."""
+
+from __future__ import annotations
+
+import asyncio
+
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.redis import topology
+from splitbrain.targets.redis.maintenance import rewrite_data_file
+
+POLL_S = 0.05
+
+
+async def write_to_disk(access: Access) -> str:
+    """Return what the server could not write, or "". An append-only file grows with the load, but a snapshot may be minutes away."""
+    info = await topology.read_info(access, "persistence")
+    if info.get("aof_enabled") == "1":
+        return "aof_last_write_status is err" if info.get("aof_last_write_status") == "err" else ""
+    await _save_snapshot(access)
+    return "rdb_last_bgsave_status is err" if await _has_snapshot_failed(access) else ""
+
+
+async def repeat_snapshot(access: Access) -> None:
+    """Save again after a failed snapshot. Redis refuses writes until one succeeds, and itself repeats only those that were due."""
+    if await _has_snapshot_failed(access):
+        await _save_snapshot(access)
+
+
+async def _save_snapshot(access: Access) -> None:
+    await _await_snapshot(access)
+    await rewrite_data_file(access)
+    await _await_snapshot(access)
+
+
+async def _await_snapshot(access: Access) -> None:
+    while (await topology.read_info(access, "persistence")).get("rdb_bgsave_in_progress") == "1":
+        await asyncio.sleep(POLL_S)
+
+
+async def _has_snapshot_failed(access: Access) -> bool:
+    return (await topology.read_info(access, "persistence")).get("rdb_last_bgsave_status") == "err"

@@ -1,0 +1,39 @@
+"""The rows `clock-step` and `disk-full` pass only on evidence that they have reached the server."""
+
+from splitbrain.nemeses.clock import NOT_FOLLOWED
+from testkit.simulation.running import run
+from testkit.simulation.stores import Store
+
+
+def get_omission(assessment, failure):
+    (part,) = [part for part in assessment.results.assessed.not_played if part.failure == failure]
+    return part.not_played
+
+
+def test_rows_that_do_not_reach_the_server_are_not_played(tmp_path):
+    assessment = run(tmp_path, Store(nodes=1, obeys_skew=False, needs_space=False), "--nemesis", "assess,clock-step,disk-full")
+    assert (assessment.rows, assessment.results.valid) == ({}, "unknown")
+    assert get_omission(assessment, "clock-step") == NOT_FOLLOWED
+    assert "neither reported a lack of space nor exited" in get_omission(assessment, "disk-full")
+
+
+def test_a_single_server_takes_a_few_seconds(tmp_path):
+    assessment = run(tmp_path, Store(nodes=1), "--nemesis", "assess,clock-step,disk-full")
+    assert [(row.valid, row.fault_s < 5) for row in assessment.rows.values()] == [(True, True)] * 2
+    assert assessment.rows["disk-full"].down_until_healed
+
+
+def test_a_lease_that_runs_out_after_the_jump_back_belongs_to_the_row(tmp_path):
+    assessment = run(tmp_path, Store(waits_for_replicas=False, steady_timers=False), "--nemesis", "assess,clock-step")
+    row = assessment.rows["clock-step"]
+    assert row.new_primary
+    assert row.two_primaries_s > 0
+    assert [fix.action for fix in assessment.results.fixes] == ["Set waits_for_replicas"]
+
+
+def test_a_loss_on_a_full_disk_can_be_accepted(tmp_path):
+    accepted = tmp_path / "accepted.toml"
+    store, words = Store(nodes=1, checks_space=False), ("--nemesis", "assess,disk-full")
+    (finding,) = run(tmp_path / "first", store, *words).rows["disk-full"].findings
+    accepted.write_text(f'accept."{finding.name}" = "known"\n')
+    assert run(tmp_path / "second", store, *words, "--accept", str(accepted)).exit_code == 0
