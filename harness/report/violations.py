@@ -30,6 +30,7 @@ STALE_READ_TYPES = frozenset({"stale-read", "nonlinearizable"})  # types about s
 # These types break no consistency model. They come after all others, in this order.
 RECOVERY_TYPES = (
     "not-recovered",
+    "stays-down",
     "no-failover",
     "two-primaries",
     "replicas-differ",

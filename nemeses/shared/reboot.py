@@ -17,7 +17,7 @@ from splitbrain.harness.core.util.deadlines import Deadline
 MAX_BOOT_S = 300.0  # whatever the target's `ready_timeout` is
 MAX_MANUAL_START_S = 20.0  # for all waits between the starts by hand
 STABLE_S = 2.0  # a container whose policy can give up must run for this long beside servers that serve
-PROBE_S, POLL_INTERVAL_S = 1.0, 0.1
+PROBE_S, POLL_INTERVAL_S = 1.0, 0.2
 
 
 class Reboot:

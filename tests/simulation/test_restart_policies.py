@@ -42,6 +42,7 @@ def test_on_failure_survives_a_crash_but_no_reboot(tmp_path):
     part = assessment.get_part("reboot")
     (fix,) = part.results.fixes
     assert (fix.says, fix.action) == ("on-failure does not restart db1, which exited with 0 at the shutdown", CURE)
+    assert "Docker would leave db1 down after a reboot" in " ".join(assessment.printed.split())
     assert sb.check(part.folder).results.broken == ["stays-down"]
 
 

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.remedies import addresses
@@ -32,7 +33,12 @@ class Absence(NamedTuple):
     container: str
     service: str
     cause: str
-    is_certain: bool
+    absentee: Absentee
+
+    @property
+    def is_certain(self) -> bool:
+        """Whether it is down for good."""
+        return self.absentee.fate is not Fate.UNDECIDED
 
 
 def check_reboots(context: CheckContext) -> dict[str, Verdict]:
@@ -44,7 +50,8 @@ def check_reboots(context: CheckContext) -> dict[str, Verdict]:
     failing = {each.service: each for each in absences if each.is_certain and (each.host.has_policies or context.max_outage)}
     if failing:
         anomalies = [_make_anomaly(absence) for absence in failing.values()]
-        return {STAYS_DOWN: Verdict(False, anomalies=anomalies, counts={STAYS_DOWN: len(anomalies)})}
+        reason = Reason(STAYS_DOWN, f"Docker would leave {', '.join(failing)} down after a reboot")
+        return {STAYS_DOWN: Verdict(False, anomalies=anomalies, counts={STAYS_DOWN: len(anomalies)}, reasons=[reason])}
     if doubtful := [absence for absence in absences if not absence.is_certain]:
         headline = f"nothing shows whether {doubtful[0].service} comes back after a reboot"
         return {STAYS_DOWN: Verdict("unknown", reasons=[Reason("recovery-undecided", headline, doubtful[0].cause, UNDECIDED_HINT)])}
@@ -92,17 +99,25 @@ def _select_overloaded(events: Events) -> Events:
 
 
 def _read_boots(events: Events) -> list[Boot]:
-    return [msgspec.convert(event, Boot) for event in events if event["event"] == BOOT_EVENT]
+    return [_drop_jobs(msgspec.convert(event, Boot)) for event in events if event["event"] == BOOT_EVENT]
+
+
+def _drop_jobs(boot: Boot) -> Boot:
+    """Leave out the containers that turned out to be jobs. They are no finding, and a fix must not make them run forever."""
+    jobs = {name for name, absentee in boot.absent.items() if absentee.fate is Fate.FINISHED}
+    containers = {name: container for name, container in boot.host.containers.items() if name not in jobs}
+    absent = {name: absentee for name, absentee in boot.absent.items() if name not in jobs}
+    return replace(boot, host=replace(boot.host, containers=containers), absent=absent)
 
 
 def _list_absences(boots: Sequence[Boot]) -> Iterator[Absence]:
     for boot in boots:
         for name in boot.host.list_needed():
             absentee = boot.absent.get(name)
-            if absentee is not None and absentee.fate is not Fate.FINISHED:
+            if absentee is not None:
                 (service,) = boot.host.name_services([name])
                 cause = _describe_cause(boot.host, service, absentee)
-                yield Absence(boot.host, name, service, cause, absentee.fate is not Fate.UNDECIDED)
+                yield Absence(boot.host, name, service, cause, absentee)
 
 
 def _describe_cause(host: Host, service: str, absentee: Absentee) -> str:
@@ -113,7 +128,7 @@ def _describe_cause(host: Host, service: str, absentee: Absentee) -> str:
         return describe_missing_policy([service])
     if absentee.code == 0:
         when = "at the shutdown" if absentee.fate is Fate.NOT_STARTED else "after the boot"
-        return f"on-failure does not restart {service}, which exited with 0 {when}"
+        return _describe_clean_exit([service], when)
     retries = format_count(policy.max_retries, "retry", "retries")
     if absentee.fate is Fate.NOT_STARTED:
         return f"{service} had already spent its {retries}"
@@ -123,11 +138,20 @@ def _describe_cause(host: Host, service: str, absentee: Absentee) -> str:
 
 
 def _join_causes(absences: Sequence[Absence]) -> str:
-    """Return the causes in one sentence, in which the services without a policy share a clause."""
-    with_policy = [each for each in absences if each.host.containers[each.container].policy.is_set]
-    without = sorted({each.service for each in absences if each not in with_policy})
-    causes = [describe_missing_policy(without)] if without else []
-    return "; ".join(dict.fromkeys([*causes, *(each.cause for each in with_policy)]))
+    """Return the causes in one sentence. Services without a policy share a clause, and so do those that were stopped cleanly."""
+    without = [each for each in absences if not each.absentee.policy.is_set]
+    clean = [each for each in absences if each not in without and each.absentee.fate is Fate.NOT_STARTED and each.absentee.code == 0]
+    causes = []
+    if without:
+        causes.append(describe_missing_policy(sorted({each.service for each in without})))
+    if clean:
+        causes.append(_describe_clean_exit(sorted({each.service for each in clean}), "at the shutdown"))
+    causes += [each.cause for each in absences if each not in (*without, *clean)]
+    return "; ".join(dict.fromkeys(causes))
+
+
+def _describe_clean_exit(services: Sequence[str], when: str) -> str:
+    return f"on-failure does not restart {', '.join(services)}, which exited with 0 {when}"
 
 
 def _make_anomaly(absence: Absence) -> Anomaly:
