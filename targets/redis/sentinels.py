@@ -102,7 +102,7 @@ def diagnose(settings: Sequence[Fields], views: Mapping[str, View | None], runni
     """Return why nobody is promoted. `views` has those of the `running` Sentinels that outlive the primary, with None for a silent one."""
     answers = [view for view in views.values() if view is not None]
     refusal = next((f'SENTINEL CKQUORUM answers "{view.no_quorum}"' for view in answers if view.no_quorum), "")
-    if len(settings) == running and all(_lacks_votes(each, failed=running - len(views)) for each in settings):
+    if len(settings) == running and all(_lacks_votes(each, running, len(views)) for each in settings):
         cause = refusal or "too few Sentinels outlive the primary"
         return Diagnosis(cause=cause, is_certain=True, fix=_advise_quorum(settings[0], running, len(views)))
     first_attempt_s = max(int(each["down-after-milliseconds"]) for each in settings) / 1000 + ELECTION_S
@@ -122,9 +122,10 @@ def diagnose(settings: Sequence[Fields], views: Mapping[str, View | None], runni
     return Diagnosis(needs_s=retries_s, log_nodes=tuple(views), log_marks=LOG_MARKS)
 
 
-def _lacks_votes(settings: Fields, failed: int) -> bool:
-    """Return whether a Sentinel cannot be elected even if all agree that it knows, except the `failed` ones."""
-    known = int(settings["num-other-sentinels"]) + 1
+def _lacks_votes(settings: Fields, running: int, surviving: int) -> bool:
+    """Return whether a Sentinel cannot be elected even if it gets all votes but those from the primary's container."""
+    known = max(int(settings["num-other-sentinels"]) + 1, running)  # it may yet discover the others
+    failed = running - surviving
     return known - failed < max(int(settings["quorum"]), known // 2 + 1)
 
 

@@ -52,7 +52,7 @@ def test_a_state_of_the_sentinels_may_pass(state, cause, action, needs_s):
     assert action in diagnosis.fix.action
 
 
-@pytest.mark.parametrize("state", [{}, {"surviving": 2}, {"no_quorum": NO_QUORUM, "silent": 1}, {"tilt": True}])
+@pytest.mark.parametrize("state", [{}, {"known": 1}, {"surviving": 2}, {"no_quorum": NO_QUORUM, "silent": 1}, {"tilt": True}])
 def test_sentinels_that_may_yet_fail_over_get_their_retries(state):
     diagnosis = ask_sentinels(**state)
     assert (diagnosis.is_certain, diagnosis.needs_s, diagnosis.fix) == (False, RETRIES_S, None)
