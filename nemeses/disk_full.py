@@ -3,7 +3,7 @@
 Breaks        logs that end in the middle of an entry, compaction that needs space to free space, nodes that acknowledge what they could not
               write, nodes that cannot start again because starting needs space.
 Kinds         left_bytes: the space that is left at first. Once the node has used it up, it has hit the full disk.
-              until_met: the target makes the server need space, and the disk stays full until it has reported the lack, or exited.
+              until_met: the target makes the server need space, and the disk stays full until 2 s after it has said so, or exited.
               If it does neither, the fault is skipped.
 Mechanism     an unnamed file takes the rest of the node's own file system (ext4 of 1 GiB on a loop device). It disappears when the agent
               ends, even if it is killed.
@@ -15,6 +15,7 @@ Cannot reach  a node that writes less than what is left; quotas, inodes.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
@@ -28,6 +29,8 @@ from splitbrain.harness.core.protocols.full_disk import MET_FIELD
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.nemeses.shared.meeting_full_disk import RESUME_LIMIT_S, FullDiskMeeting
 from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
+
+MIN_MET_S = 2.0  # PostgreSQL exits only when its own recovery lacks space too, so an earlier end would hide that
 
 
 class DiskFull(Fault):
@@ -71,6 +74,7 @@ class DiskFull(Fault):
             await meeting.resume()
             return Outcome("skipped", str(freed.evidence.get("unverified") or why), {"impossible": True})
         self._meetings[token] = meeting
+        await asyncio.sleep(MIN_MET_S)
         return Outcome("injected", evidence={**outcome.evidence, MET_FIELD: meeting.met})
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:

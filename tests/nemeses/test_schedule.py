@@ -255,7 +255,7 @@ def test_recorded_schedule_can_be_replayed(tmp_path):
         ("partition", (1.0,), ["n2"], 2.25),
         ("clock", (2.0,), ["n3"], 13.0),
     ]
-    assert again[1].params == {**clock["params"], "real": False}
+    assert again[1].params == {**clock["params"], "back_after": 0, "real": False}
 
 
 def test_recorded_link_faults_keep_parameters_and_sampled_values(tmp_path):

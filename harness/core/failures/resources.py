@@ -9,7 +9,7 @@ from splitbrain.harness.core.failures.steps import AFTER_TAKEOVER
 LONE_STEP_S, MIN_AHEAD_S = 3.0, 1.0
 STEP_MARGIN_S = 5.0  # by which a step exceeds the failover time, and so the leases
 AHEAD_T = 1 / 3  # a lease is renewed at least three times in its term, so its holder reads the wrong clock
-FULL_S = 3.0  # at least; most servers meet the full disk in half of that
+FULL_S = 2.0  # the fault itself lasts until the server has met the full disk, and has had the time to react
 MEETING_S = 5.0  # for the primary to meet it, and for the others to notice
 
 
