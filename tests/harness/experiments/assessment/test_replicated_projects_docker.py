@@ -52,6 +52,7 @@ def test_etcd(tmp_path):
         services[name] = {"image": image, "command": [*shared, *own], "volumes": ["/data"]}
     rows = assess(tmp_path, write_compose(tmp_path, services), lacks=["replica-absence", "coordinator-down"])
     assert all(rows[name]["new_primary"] for name in ("primary-kill", "primary-isolation", "primary-freeze"))
+    assert rows["primary-isolation"]["stale_reads"] == 0
 
 
 @pytest.mark.gate
@@ -61,6 +62,8 @@ def test_redis_with_sentinel(tmp_path):
     rows = assess_case(tmp_path, "compose.yaml", "example-sentinel")
     assert rows["primary-kill"]["new_primary"]
     assert rows["primary-kill"]["writes_down_s"] > 4, "the Sentinels wait for 5 s"
+    assert rows["primary-isolation"]["two_primaries_s"] > 1
+    assert rows["primary-isolation"]["stale_s"] > 1
     assert "appendonly" in (tmp_path / "store/latest/fix.yaml").read_text()
 
 
