@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import msgspec
 
-from splitbrain.harness.check.assessed_row import find_main_cost
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.timeline.inquiries import list_missed_takeovers
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.coordinators import COORDINATOR_DOWN
 from splitbrain.harness.core.failures.declaration import Expectation
+from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.protocols.failover_managers import DEMOTED_EVENT, NO_COORDINATOR, NO_FAILOVER, UNMANAGED_EVENT
 from splitbrain.harness.core.row_events import ROW_LOAD
@@ -37,7 +37,7 @@ def add_failover_advice(case: Case, plan: Plan, results: Results) -> None:
             cures.append(diagnosis.fix)
         elif diagnosis.fix is not None and NO_FAILOVER in results.broken:
             results.fixes.append(diagnosis.fix)
-    if _have_writes_stopped(results):
+    if any(map(_has_stopped_writes, results.availability)):
         cures += _list_outage_cures(case, plan, results)
     if set(results.broken).isdisjoint(OUTAGE_TYPES):
         results.cures += cures
@@ -45,10 +45,9 @@ def add_failover_advice(case: Case, plan: Plan, results: Results) -> None:
         results.fixes += cures
 
 
-def _have_writes_stopped(results: Results) -> bool:
-    """Return whether writes stopped during the row's fault, and did not resume before its heal."""
-    cost = find_main_cost(results)
-    if cost is None or cost.writes is None or cost.healing_s is None or not cost.writes.down_s:
+def _has_stopped_writes(cost: FaultCost) -> bool:
+    """Return whether writes stopped during a fault, and did not resume before its heal."""
+    if cost.writes is None or cost.healing_s is None or not cost.writes.down_s:
         return False
     return cost.writes.from_s < cost.healing_s <= cost.writes.to_s
 
