@@ -17,9 +17,9 @@ from splitbrain.harness.run.load.assembly import LoadInputs, LoadParts
 from splitbrain.harness.run.load.episodes import Episodes
 from splitbrain.harness.run.load.facts import FactWatchers, Watcher
 from splitbrain.harness.run.load.faults import Faults, ScheduleRecord
+from splitbrain.harness.run.load.manager_watcher import ManagerWatcher
 from splitbrain.harness.run.planning.row_reads import needs_side_readers, promises_current_reads
 from splitbrain.harness.run.watchers.active_faults import ActiveFault
-from splitbrain.harness.run.watchers.manager_watcher import ManagerWatcher
 from splitbrain.harness.run.watchers.overload_watcher import watch_overload
 from splitbrain.harness.run.watchers.stalls import watch_stalls
 from splitbrain.harness.run.workers.interpreter import Interpreter
