@@ -5,7 +5,7 @@ from math import inf
 import pytest
 
 from splitbrain.harness.check.explanations.row_anomalies import STUCK_REPLICA
-from splitbrain.harness.run.recovery.row_end import RECONNECT_S
+from splitbrain.harness.run.load.row_end import RECONNECT_S
 from testkit.simulation.replication import Shard
 from testkit.simulation.running import assess
 from testkit.simulation.stores import Store

@@ -14,7 +14,7 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.row_events import READ_EVENT
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.run.load import observers
-from splitbrain.harness.run.recovery.row_end import STEP_DOWN_S
+from splitbrain.harness.run.load.row_end import STEP_DOWN_S
 from splitbrain.harness.store.events import read_events
 from testkit.simulation import replication
 from testkit.simulation.clock import VirtualClock

@@ -28,12 +28,12 @@ from splitbrain.harness.run.load.episodes import Episodes
 from splitbrain.harness.run.load.faults import Faults, ScheduleRecord
 from splitbrain.harness.run.load.observers import Observers
 from splitbrain.harness.run.load.pacing import make_load
+from splitbrain.harness.run.load.row_end import RowEnd
 from splitbrain.harness.run.planning.default_load import accepts_loss
 from splitbrain.harness.run.planning.tracing import count_places
 from splitbrain.harness.run.preflight.fault_notices import announce_decisions
 from splitbrain.harness.run.progress.episode_round import EndWhen, sleep_until
 from splitbrain.harness.run.recovery.heal_worker import AWAIT_RECOVERY, HEAL_ALL
-from splitbrain.harness.run.recovery.row_end import RowEnd
 from splitbrain.harness.run.watchers.call_log import store_calls
 from splitbrain.harness.run.workers.interpreter import SECOND, Interpreter
 from splitbrain.harness.store.journal import Journal
