@@ -36,12 +36,14 @@ class FullDiskMeeting:
         self._actions = running.target.full_disk_actions()
         self._logs = {} if logs is None else {node: LogReader(logs / node / SERVICE_LOG) for node in nodes}
         self._limit_s = LOAD_ALONE_LIMIT_S if self._actions.press is None else scale_limit(PRESS_LIMIT_S)
+        self._pids: dict[str, frozenset[int]] = {}  # before the disk is filled
         self.met: dict[str, str] = {}
 
     async def rehearse(self) -> str:
         """Press while there is space. Return why that fails even then, or ""."""
         for log in self._logs.values():
             log.read()  # earlier lines are no evidence
+        self._pids = {node: frozenset((await self._running.cluster.status(node)).pids) for node in self._nodes}
         if self._actions.press is None:
             return ""
         for node in self._nodes:
@@ -86,8 +88,13 @@ class FullDiskMeeting:
             for node in unmet:
                 for line in self._logs[node].read() if node in self._logs else ():
                     self._note_if_about_space(node, line)
-                if not (await self._running.cluster.status(node)).running:
+                if await self._has_exited(node):
                     self.met.setdefault(node, "it exited")
+
+    async def _has_exited(self, node: str) -> bool:
+        """A restart policy may have started it again between two polls."""
+        status = await self._running.cluster.status(node)
+        return not status.running or (bool(self._pids[node]) and self._pids[node].isdisjoint(status.pids))
 
     async def _keep_pressing(self, node: str) -> None:
         while self._actions.press is not None and node not in self.met:

@@ -16,7 +16,7 @@ from splitbrain.nemeses.shared.meeting_full_disk import FullDiskMeeting
 NO_SPACE = 'PANIC: could not write to file "pg_wal/xlogtemp.31": No space left on device'
 
 
-def meet(logs, logged="", error=None, complaint="", is_running=True):
+def meet(logs, logged="", error=None, complaint="", is_running=True, pid=7):
     """Return the evidence on a server that behaves in this way once its disk is full."""
     log = logs / "n1" / "service.log"
     log.parent.mkdir()
@@ -29,7 +29,7 @@ def meet(logs, logged="", error=None, complaint="", is_running=True):
         return complaint if disk.is_full else ""
 
     async def status(node):
-        return Status(running=is_running)
+        return Status(is_running, [pid if disk.is_full else 7])
 
     async def play():
         target = SimpleNamespace(full_disk_actions=lambda: FullDiskActions(press))
@@ -51,6 +51,7 @@ def meet(logs, logged="", error=None, complaint="", is_running=True):
         ({"error": Indefinite("Disk full (./ibtmp1)")}, "Disk full"),
         ({"complaint": "the snapshot has failed"}, "the snapshot has failed"),
         ({"is_running": False}, "it exited"),
+        ({"pid": 8}, "it exited"),
     ],
 )
 def test_a_report_or_an_exit_is_evidence(tmp_path, behaviour, evidence):
