@@ -110,7 +110,7 @@ class Clock(Fault):
             return Outcome("skipped", NOT_FOLLOWED, {"impossible": True})
         self._steps[token] = back
         confirmed = [node for node in targets if before[node] and after[node]]
-        return Outcome("injected", evidence={**outcome.evidence, "confirmed_by_server": confirmed})
+        return Outcome("injected", evidence={**outcome.evidence, "ended": True, "confirmed_by_server": confirmed})
 
     async def _skew(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any]) -> Outcome:
         change = _clock_change(params)

@@ -1,5 +1,6 @@
 """The rows `clock-step` and `disk-full` pass only on evidence that they have reached the server."""
 
+from splitbrain.harness.store.events import read_events
 from splitbrain.nemeses.clock import NOT_FOLLOWED
 from testkit.simulation.running import run
 from testkit.simulation.stores import Store
@@ -21,6 +22,14 @@ def test_a_single_server_takes_a_few_seconds(tmp_path):
     assessment = run(tmp_path, Store(nodes=1), "--nemesis", "assess,clock-step,disk-full")
     assert [(row.valid, row.fault_s < 5) for row in assessment.rows.values()] == [(True, True)] * 2
     assert assessment.rows["disk-full"].down_until_healed
+
+
+def test_the_aftermath_of_a_step_is_not_waited_for_twice(tmp_path):
+    assessment = run(tmp_path, Store(), "--nemesis", "assess,clock-step", "-o", "T=20")
+    events = read_events(assessment.get_part("clock-step").folder / "events.jsonl")
+    began_s = {event["phase"]: event["time"] / 1e9 for event in events if event["event"] == "phase"}
+    assert assessment.rows["clock-step"].fault_s > 25
+    assert began_s["final"] - began_s["heal"] < 5
 
 
 def test_a_lease_that_runs_out_after_the_jump_back_belongs_to_the_row(tmp_path):

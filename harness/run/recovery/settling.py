@@ -30,7 +30,8 @@ class PendingFailovers:
 
     def note_lifted(self, fault: ActiveFault) -> None:
         """Note that a fault has just ended."""
-        self._lifted_at[fault.struck] = clock.monotonic()
+        ended_at = clock.monotonic() if fault.ended_at is None else fault.ended_at
+        self._lifted_at[fault.struck] = max(ended_at, self._lifted_at.get(fault.struck, ended_at))
 
     def is_possible(self, primaries: Collection[str], data_nodes: Collection[str], members: int = 0) -> bool:
         """Return False if the faults of the last failover time affected only a minority of the data nodes, and none that is primary now."""

@@ -8,6 +8,7 @@ from splitbrain.harness.check.timeline.impacts import read_impact
 from splitbrain.harness.check.timeline.intervals import get_affected_nodes, get_struck_nodes
 from splitbrain.harness.clusters.backends.client_names import involves_clients
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.util import clock
 
 
 class ActiveFault(NamedTuple):
@@ -18,6 +19,7 @@ class ActiveFault(NamedTuple):
     struck    those of them that it singles out, such as the isolated side
     silences  its nodes cannot answer
     stops     its nodes have no process
+    ended_at  the clock.monotonic() at which its effect ended, if that was within its injection; it is active for its aftermath
     """
 
     invoked: int
@@ -25,6 +27,7 @@ class ActiveFault(NamedTuple):
     struck: frozenset[str]
     silences: bool
     stops: bool = False
+    ended_at: float | None = None
 
 
 class ActiveFaults:
@@ -63,6 +66,8 @@ class ActiveFaults:
             return []
         impact = read_impact(op.f, op.value)
         fault = ActiveFault(index, _find_affected_servers(op), get_struck_nodes(op.value), impact.silences, impact.state == "down")
+        if (op.value.get("evidence") or {}).get("ended"):
+            fault = fault._replace(ended_at=clock.monotonic())
         self.faults[index] = fault
         if fault.silences:
             self.returning |= fault.affected
