@@ -10,6 +10,7 @@ from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.fault_costs import LOSS_OCCASION
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
+from splitbrain.harness.core.restarts import STAYS_DOWN
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.verdict import CUT_SHORT
 from splitbrain.harness.report.assessment.rows import (
@@ -29,7 +30,7 @@ HARMS = {
     LOST_WRITE: "loses writes",
     CRASH: "crashes",
     NOT_RECOVERED: "does not recover",
-    "stays-down": "has a service that stays down",
+    STAYS_DOWN: "has a service that stays down",
     NO_FAILOVER: "does not fail over",
     "duplicate-element": "stores writes twice",
     "stale-read": "returns stale data",
@@ -61,11 +62,9 @@ def _describe_service_outcome(results: Results, service: AssessedService) -> str
 
 def _list_costs(results: Results, service: AssessedService) -> Iterator[str]:
     """Yield a clause for each outage that fails nothing, because the project has nothing that should prevent it."""
-    rows = [row for row in results.assessment if row.service == service.name and row.valid is True]
-    if staying := sum(row.stays_down for row in rows):
-        yield f"it stays down after {staying}, as Docker would not start it"
-    elif left := sum(bool(row.left_down) for row in rows):
-        yield f"a container stays down after {left}, as Docker would not start it"
+    played = [row for row in results.assessment if row.service == service.name]
+    yield from _describe_missing_starts(played)
+    rows = [row for row in played if row.valid is True]
     waiting = [row for row in rows if waits_for_node(row) and not row.stays_down]
     if service.nodes > 1 and service.no_takeover and any(get_expectation(row.failure) is Expectation.TAKEOVER for row in waiting):
         yield "nothing takes over from its primary"
@@ -75,6 +74,16 @@ def _list_costs(results: Results, service: AssessedService) -> Iterator[str]:
         is_avoidable = row.cures and not row.left_down
         if is_avoidable and row.down_until_healed and get_expectation(row.failure) in (Expectation.NO_OUTAGE, Expectation.RECOVERY):
             yield f"writes stop while {row.says}"
+
+
+def _describe_missing_starts(rows: Sequence[AssessedRow]) -> Iterator[str]:
+    """Yield the clause for what Docker would leave down, unless the headline has that as a harm."""
+    if any(finding.type == STAYS_DOWN and finding.fails for row in rows for finding in row.findings):
+        return
+    if staying := sum(row.stays_down for row in rows):
+        yield f"it stays down after {format_count(staying, 'failure')}, as Docker would not start it"
+    elif left := sum(bool(row.left_down) for row in rows):
+        yield f"a container stays down after {format_count(left, 'failure')}, as Docker would not start it"
 
 
 def _describe_unpromised(results: Results, service: AssessedService) -> str:
