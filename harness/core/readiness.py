@@ -63,11 +63,11 @@ async def await_ready(target: Target, cluster: Cluster, access: Callable[[str], 
 
 
 async def retry_hook(target: Target, name: str, cluster: Cluster, folder: Path) -> None:
-    """Call the target's `form_cluster` or `set_up` until it succeeds. After `ready_timeout`, raise SetupError with its last error.
+    """Call a hook such as `form_cluster` or `set_up` until it succeeds. After `ready_timeout`, raise SetupError with its last error.
 
     If every service has exited, raise at once.
     """
-    if getattr(type(target), name, None) in (None, getattr(Target, name)):
+    if getattr(type(target), name, None) in (None, getattr(Target, name, None)):
         return
     deadline, last_error = start_ready_timeout(target), "it did not return"
     had_all_exited = False

@@ -12,6 +12,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.masking import clear_secrets, mask
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.workload import WorkloadContext
+from splitbrain.harness.core.readiness import retry_hook
 from splitbrain.harness.core.write_samples import IS_SAMPLING
 from splitbrain.harness.history.history import History
 from splitbrain.targets.system_file.key_log import KeyLog
@@ -202,6 +203,27 @@ async def test_a_session_that_ends_with_not_found_loses_nothing(notes, tmp_path)
     await notes.start(tmp_path)
     notes.tokens, notes.refusal = set(), (404, "", {})
     assert await notes.read_at_end() == ALL_VALUES
+
+
+async def test_an_emptied_application_is_set_up_again_and_its_loss_is_counted(notes, tmp_path):
+    users = set()
+
+    def answer(request):
+        if request.path == "/signup":
+            users.add("ann")
+            return 200, "", {}
+        return notes.answer(request) if users else (401, "", {})
+
+    notes.store.answer = answer
+    await notes.start(tmp_path, setup="{ http = 'POST /signup', login = false }")
+    users.clear()
+    notes.tokens.clear()
+    notes.titles = dict(OTHERS)
+    notes.site.apart = {}  # it stands in for the cluster
+    await retry_hook(notes.target, "set_up_again", notes.site, tmp_path)
+    await notes.client.write(f"{RUN}-k99", 99)
+    assert await notes.read_at_end() == [None] * COUNT
+    assert await notes.client.read(f"{RUN}-k99") == 99
 
 
 async def test_a_write_fails_while_the_login_does(notes, tmp_path):

@@ -41,9 +41,9 @@ def test_a_throwaway_cluster_is_formed_again_by_its_command(tmp_path, monkeypatc
     use_compose("current", monkeypatch)
     server = {"image": prepare_image(), "command": REDIS}
     write_compose(tmp_path, {"one": server, "two": server})
-    form = ["docker-compose", "exec", "-T", "two", "redis-cli", "replicaof", "one", "6379"]
+    form = "docker-compose exec -T two redis-cli replicaof one 6379"
     with assert_nothing_remains():
-        done = run_splitbrain(tmp_path, "run", *ONLY_THE_ROW, "--", *form)
+        done = run_splitbrain(tmp_path, "run", *ONLY_THE_ROW, "--set-up", form)
     row = read_row(tmp_path)
     assert (done.returncode, row["lost"] > 0, row["two_primaries_remain"]) == (0, True, False)
     assert "not promised" in done.stdout
