@@ -22,9 +22,10 @@ def write_project(folder, seconds):
     """Return the words of a run that moves the server once."""
     image = prepare_image()
     db = {"image": image, "command": REDIS, "volumes": ["/data"]}
-    write_compose(folder, {"db": db, "app": {"image": image, "init": True, "command": ["sh", "-c", REMEMBERS]}})
+    app = {"image": image, "init": True, "command": ["sh", "-c", REMEMBERS], "healthcheck": {"test": ["CMD", "true"], "interval": "1s"}}
+    write_compose(folder, {"db": db, "app": app})
     (folder / "move.toml").write_text('[[line]]\nat = "1s"\nfault = "address_change"\ntarget = "db"\nfor = "1s"\n')
-    return ["run", "--schedule", "move.toml", "--time-limit", str(seconds), "--rate", "50"]
+    return ["run", "--schedule", "move.toml", "--time-limit", str(seconds), "--rate", "50", "--healthy", "1"]
 
 
 def test_a_server_moves_and_whoever_remembers_its_address_is_named(tmp_path):
