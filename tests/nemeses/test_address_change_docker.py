@@ -5,11 +5,12 @@ import os
 import signal
 import subprocess
 import sys
+import time
 
 import pytest
 
 from splitbrain.harness.clusters.docker.copies.orphans import remove_orphans_afterwards
-from splitbrain.harness.clusters.docker.engine import OWNER, ROLE
+from splitbrain.harness.clusters.docker.engine import ROLE, RUN
 from splitbrain.harness.core.util.deadlines import Deadline
 from testkit.harness.copies import REDIS, assert_nothing_remains, prepare_image, run_splitbrain, write_compose
 
@@ -39,17 +40,25 @@ def test_a_server_moves_and_whoever_remembers_its_address_is_named(tmp_path):
     assert [caller["kind"] for caller in move["callers"]] == ["service"]
 
 
+def list_placeholders(folder):
+    run_id = (folder / "store/latest").resolve().name.rpartition("-")[2]
+    filters = ["--filter", f"label={ROLE}=holds", "--filter", f"label={RUN}={run_id}"]
+    return subprocess.check_output(["docker", "ps", "--quiet", "--all", *filters]).split()
+
+
 def test_a_placeholder_ends_with_the_harness(tmp_path):
-    command = [sys.executable, "-m", "splitbrain", *write_project(tmp_path, 200)]
+    command = [sys.executable, "-m", "splitbrain", *write_project(tmp_path, 20)]
     with assert_nothing_remains(), subprocess.Popen(command, cwd=tmp_path, start_new_session=True) as process:
-        filters = ["--filter", f"label={ROLE}=holds", "--filter", f"label={OWNER}={process.pid}"]
         with remove_orphans_afterwards(process.pid, print):
             try:
-                while not subprocess.check_output(["docker", "ps", "--quiet", *filters]):
+                while not any("old_addresses" in file.read_text() for file in tmp_path.glob("store/latest/history.jsonl")):
                     assert process.poll() is None
+                    time.sleep(0.1)
+                assert len(list_placeholders(tmp_path)) == 1
             finally:
                 os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
-            deadline = Deadline(20)
-            while subprocess.check_output(["docker", "ps", "--quiet", "--all", *filters]):
+            deadline = Deadline(10)
+            while list_placeholders(tmp_path):
                 assert deadline.left()
+                time.sleep(0.1)
