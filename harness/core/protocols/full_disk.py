@@ -3,22 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, NamedTuple
-
-if TYPE_CHECKING:
-    from splitbrain.harness.core.protocols.target import Access
+from typing import Any, NamedTuple
 
 BALLAST_BYTES = 512 * 1024  # of one write: within etcd's limit for a request, and far more than a file's last block
 MET_FIELD = "met"  # in the evidence of the injection: node -> what shows that it has met the full disk
 
 
 class FullDiskActions(NamedTuple):
-    """The calls to a node whose disk is filled. Each is optional, and `Target.tidy` must remove whatever they write.
+    """The calls to a node whose disk is filled. Each is optional, and gets its `Access`. `Target.tidy` must remove whatever they write.
 
     press   makes the server need new space, as a longer load would: one with a preallocated log needs none for minutes. It is called
             once before the disk is filled, and then repeatedly. It may return a text if the server reports that it cannot write its files
     resume  is called once the space is free. It waits for, or repeats, failed work that the server would repeat by itself much later
     """
 
-    press: Callable[[Access], Any] | None = None
-    resume: Callable[[Access], Any] | None = None
+    press: Callable[..., Any] | None = None
+    resume: Callable[..., Any] | None = None
