@@ -135,7 +135,8 @@ def test_cache_of_a_copy_is_emptied_and_the_count_is_that_of_sql(tmp_path):
 def test_an_assessment_counts_the_losses_of_an_application_by_failure(tmp_path):
     file = write_project(tmp_path, POSTGRES + LOSSY, {})
     (tmp_path / "api.toml").write_text(SYSTEM_FILE + READ + LIST)
-    run_splitbrain(tmp_path, "run", "api.toml", "--compose", file, "--yes")
+    nemesis = "assess,primary-stop,primary-kill,primary-isolation,power-cut"
+    run_splitbrain(tmp_path, "run", "api.toml", "--compose", file, "--yes", "--nemesis", nemesis)
     rows = json.loads((tmp_path / "store/latest/results.json").read_text())["assessment"]
     losses = {row["failure"]: row["lost"] > 0 for row in rows}
     assert losses == {"primary-stop": False, "primary-kill": True, "primary-isolation": False, "power-cut": True}
