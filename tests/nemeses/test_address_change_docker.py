@@ -48,17 +48,20 @@ def list_placeholders(folder):
 
 def test_a_placeholder_ends_with_the_harness(tmp_path):
     command = [sys.executable, "-m", "splitbrain", *write_project(tmp_path, 20)]
-    with assert_nothing_remains(), subprocess.Popen(command, cwd=tmp_path, start_new_session=True) as process:
-        with remove_orphans_afterwards(process.pid, print):
-            try:
-                while not any("old_addresses" in file.read_text() for file in tmp_path.glob("store/latest/history.jsonl")):
-                    assert process.poll() is None
-                    time.sleep(0.1)
-                assert len(list_placeholders(tmp_path)) == 1
-            finally:
-                os.killpg(process.pid, signal.SIGKILL)
-                process.wait()
-            deadline = Deadline(10)
-            while list_placeholders(tmp_path):
-                assert deadline.left()
+    with (
+        assert_nothing_remains(),
+        subprocess.Popen(command, cwd=tmp_path, start_new_session=True) as process,
+        remove_orphans_afterwards(process.pid, print),
+    ):
+        try:
+            while not any("old_addresses" in file.read_text() for file in tmp_path.glob("store/latest/history.jsonl")):
+                assert process.poll() is None
                 time.sleep(0.1)
+            assert len(list_placeholders(tmp_path)) == 1
+        finally:
+            os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+        deadline = Deadline(10)
+        while list_placeholders(tmp_path):
+            assert deadline.left()
+            time.sleep(0.1)
