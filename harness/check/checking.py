@@ -32,7 +32,6 @@ from splitbrain.harness.check.jobs.case import STATS, Case, CheckRequest, is_bui
 from splitbrain.harness.check.jobs.first_check import check_soonest
 from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.check.losses.accepted_loss import accept_losses
-from splitbrain.harness.check.remedies.addresses import select_address_fixes
 from splitbrain.harness.check.safeguards.assumptions import annotate_assumptions, describe_guess
 from splitbrain.harness.check.safeguards.both_orders import confirm_by_times, sort_case
 from splitbrain.harness.check.safeguards.dead_answers import check_dead_answers
@@ -254,6 +253,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     from splitbrain.harness.check.explanations.behind import explain_application
     from splitbrain.harness.check.explanations.unreached import list_unreached
     from splitbrain.harness.check.known.known_findings import match_known_finding, summarize_settings
+    from splitbrain.harness.check.remedies.addresses import add_address_fixes
     from splitbrain.harness.check.remedies.failovers import add_failover_advice
     from splitbrain.harness.check.remedies.fixes import list_standing_risks, select_fixes
     from splitbrain.harness.check.remedies.volumes import add_volume_fixes
@@ -310,7 +310,8 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     with _note_if_fails("the search for a fix", results.incomplete):
         results.fixes = select_fixes(case, results)
         add_volume_fixes(context.events, results)
-        results.fixes += select_address_fixes(context.events, results.broken, has_other_fix=bool(results.fixes))
+        add_address_fixes(context.events, results)
+    with _note_if_fails("the advice on failovers", results.incomplete):
         add_failover_advice(case, read_plan(folder / "plan.toml"), results)
     with _note_if_fails("the summary of the anomalies", results.incomplete):
         explain_row_anomalies(results)

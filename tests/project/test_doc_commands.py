@@ -61,9 +61,10 @@ REASONS_NOT_TO_RUN = {
     r"^splitbrain prepare --kernels$": "it takes minutes, and writes to the installed package",
     r"^pip wheel --no-deps \.$": "it needs a clone; the tutorial's test builds the wheel in tests/harness/wheel.py",
     r"^docker compose -p shop up -d --build --wait$": "it is a step of a workflow, which only GitHub runs",
+    r"^docker (cp -a|volume ls -f dangling=true)$": "it rescues the data of the reader's project",
 }
 # The name of a command, as in "`splitbrain serve` shows all runs", which asks the reader to type nothing.
-COMMAND_NAME = re.compile(r"splitbrain (list )?[a-z-]+|docker (kill|stop( -t \d+)?)|\./dev docs serve")
+COMMAND_NAME = re.compile(r"splitbrain (list )?[a-z-]+|docker (kill|compose down|stop( -t \d+)?)|\./dev docs serve")
 STARTS_NODES = re.compile(r"splitbrain (run|maelstrom|matrix|pacelc|search|track|prepare|spec) |docker|--ssh-hosts|pytest|python")
 PROGRAM_PATTERNS = {"redis-server": "redis-server ", "node": r"\.js\b", "java": "splitbrain spec "}  # the commands that need each program
 MAX_RUNS_IN_CI = 2  # a page with more runs is `long`

@@ -9,6 +9,7 @@ import msgspec
 
 from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.protocols.addresses import MOVED_EVENT, Caller, RecordedMove
+from splitbrain.harness.store.results import Results
 
 MECHANISM = "old-address"
 EXPLAINED_TYPES = frozenset({"not-recovered", "two-primaries", "replicas-differ"})
@@ -24,6 +25,11 @@ PROXY_ACTION = (
 SERVICE_ACTION = "Let it look the name up for each new connection, or give each server an ipv4_address"
 NEEDS_SUBNET = Change(obstacle="you must choose a subnet that is free on your host, and correct the addresses that the nodes have stored")
 NEEDS_OWN_SETTINGS = Change(obstacle="it is a change to the configuration or code of that service")
+
+
+def add_address_fixes(events: Sequence[Mapping[str, Any]], results: Results) -> None:
+    """Add the fixes for a new address to those that the results already have."""
+    results.fixes.extend(select_address_fixes(events, results.broken, has_other_fix=bool(results.fixes)))
 
 
 def select_address_fixes(events: Sequence[Mapping[str, Any]], broken: Collection[str], has_other_fix: bool) -> list[Fix]:

@@ -55,7 +55,7 @@ def would_be_found_again(rows: Iterable[AssessedRow]) -> bool:
     for row in rows:
         failure = find_failure(row.failure)
         # Such a row changes the deployment: its containers, which of them run, or their addresses. The episodes never do.
-        if failure is not None and failure.spoils_copy:
+        if failure is not None and failure.spoils_copy and failure.copy_only:
             continue
         if any(not finding.is_cache_loss for finding in row.findings):
             return True

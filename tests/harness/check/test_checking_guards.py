@@ -196,7 +196,7 @@ def test_damaged_events_and_a_missing_plan_become_notes(bench):
     results = bench.check_run({"event": "proved"})
     assert results.valid is True
     assert [note.partition(" failed: ")[0] for note in results.incomplete] == [
-        f"the explanation is incomplete: the summary of the {what}" for what in ("events", "settings")
+        f"the explanation is incomplete: the {what}" for what in ("summary of the events", "summary of the settings", "advice on failovers")
     ]
 
 

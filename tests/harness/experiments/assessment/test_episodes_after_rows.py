@@ -10,16 +10,27 @@ from splitbrain.harness.core import defaults
 from splitbrain.harness.core.failures import catalog
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.experiments.assessment import episodes, playing, wishes
-from tests.harness.experiments.assessment import test_playing
-from tests.harness.experiments.assessment.test_playing import BROKEN, COPY, LOSS, list_copies, list_played, read_omissions, read_results
+from tests.harness.experiments.assessment import imitated_assessment
+from tests.harness.experiments.assessment.imitated_assessment import (
+    BROKEN,
+    COPY,
+    LOSS,
+    list_copies,
+    list_played,
+    read_omissions,
+    read_results,
+)
 
-project = test_playing.project
+project = imitated_assessment.project
 
 
 @pytest.fixture
 def spoiling_stop(monkeypatch):
     """Leave two rows, of which the first spoils its copy."""
-    rows = (dataclasses.replace(catalog.find_failure("primary-stop"), spoils_copy=True), catalog.find_failure("primary-kill"))
+    rows = (
+        dataclasses.replace(catalog.find_failure("primary-stop"), spoils_copy=True, copy_only="it changes the project"),
+        catalog.find_failure("primary-kill"),
+    )
     monkeypatch.setattr(catalog, "FAILURES", rows)
     monkeypatch.setattr(playing, "FAILURES", rows)
 

@@ -21,10 +21,10 @@ from splitbrain.harness.experiments import copy_series, single_run
 from splitbrain.harness.experiments.assessment import lane_leftovers, room, side_by_side
 from splitbrain.harness.run.preparation import facts
 from splitbrain.harness.store.results import Results
-from tests.harness.experiments.assessment import test_playing
-from tests.harness.experiments.assessment.test_playing import ALONE, BROKEN, COPY, LOSS, ROWS, RUNNING, read_omissions, read_results
+from tests.harness.experiments.assessment import imitated_assessment
+from tests.harness.experiments.assessment.imitated_assessment import ALONE, BROKEN, COPY, LOSS, ROWS, RUNNING, read_omissions, read_results
 
-project = test_playing.project
+project = imitated_assessment.project
 GB, SECOND = 1 << 30, 10**9
 THREE = [*COPY, *ALONE, "--jobs", "3"]
 OVERLOAD = {"time": 9 * SECOND, "event": "overloaded", "since": 5 * SECOND, "lacks": "CPU"}
@@ -260,7 +260,7 @@ def test_the_measured_room_counts_only_on_the_machine_of_the_engine(lanes, monke
 def test_a_running_project_gets_one_row_at_a_time_on_any_machine(project, monkeypatch):
     monkeypatch.setattr(room.RoomMeter, "_count_fitting_copies", lambda _: 4)
     assert main(["run", *RUNNING, *ALONE]) == 0
-    assert test_playing.list_played(project) == ROWS[:-2]
+    assert imitated_assessment.list_played(project) == ROWS[:-2]
 
 
 @pytest.mark.parametrize("words", [[*RUNNING, "--jobs", "2"], [*COPY, "--jobs", "0"], [*COPY, "--time-limit", "5", "--jobs", "2"]])
