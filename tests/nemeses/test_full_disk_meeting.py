@@ -48,6 +48,7 @@ def meet(logs, logged="", error=None, complaint="", is_running=True, pid=7):
     ("behaviour", "evidence"),
     [
         ({"logged": NO_SPACE}, "xlogtemp"),
+        ({"logged": "InnoDB: preallocating 3145728 bytes for file ./t.ibd failed with error 28"}, "preallocating"),
         ({"error": Indefinite("Disk full (./ibtmp1)")}, "Disk full"),
         ({"complaint": "the snapshot has failed"}, "the snapshot has failed"),
         ({"is_running": False}, "it exited"),
