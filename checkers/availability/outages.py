@@ -219,6 +219,13 @@ class Service:
             outage = outage._replace(excess=measure_within(outage.down, start=back))
         return outage._replace(unproven=measure_within(outage.down, end=proven_from))
 
+    def measure_unproven(self, outage: Measured) -> int:
+        """Return how much of an outage passed before the node that served last was asked again; 0 if its clients had left it."""
+        if outage.before is None:
+            return 0
+        failed_at = self._find_first_failure(outage.gap, int(self.requests.node[outage.before]), outage.unserved)
+        return measure_within(outage.down, end=failed_at) if failed_at < outage.gap.end else 0
+
     def _find_first_failure(self, gap: Span, node: int, pending: Ints) -> int:
         """Return when a node was first asked in vain or silenced, or the end of the gap."""
         asked_at = self.requests.start[pending[self.requests.node[pending] == node][:1]].tolist()

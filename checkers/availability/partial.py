@@ -173,7 +173,7 @@ def _measure_streaks(service: Service, streaks: list[_Streak]) -> Measured:
     # A healthy key has short streaks too, if transactions use it together with one that is down.
     longest = max(len(streak.unserved) for streak in streaks)
     keys = dict.fromkeys(streak.key for streak in streaks if 2 * len(streak.unserved) >= longest)
-    return outage._replace(keys=tuple(keys))
+    return outage._replace(keys=tuple(keys), unproven=service.measure_unproven(outage))
 
 
 def _were_others_served(service: Service, outage: Measured) -> bool:
