@@ -49,9 +49,12 @@ def classify_container(engine: Engine, container: dict[str, Any], others: Sequen
 
 def _is_crash_looping(engine: Engine, container: str) -> bool:
     """Return True if a container that was just restarted exits again. Watch it until it has run long enough to count as stable."""
-    restarts = engine.api.inspect_container(container)["RestartCount"]
-    deadline = time.monotonic() + STABLE_AFTER_S
-    while restarts and time.monotonic() < deadline:
+    first = engine.api.inspect_container(container)
+    if not (restarts := first["RestartCount"]):
+        return False
+    age_s = max(0.0, time.time() - engine.to_local_time(first["State"]["StartedAt"]))
+    deadline = time.monotonic() + STABLE_AFTER_S - age_s
+    while time.monotonic() < deadline:
         inspection = engine.api.inspect_container(container)
         if inspection["State"]["Restarting"] or not inspection["State"]["Running"] or inspection["RestartCount"] != restarts:
             return True
