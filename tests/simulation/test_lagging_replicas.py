@@ -1,11 +1,13 @@
 """A replica that is stuck after a failure fails the row. One that is late or slow does not."""
 
+import asyncio
+import itertools
 from math import inf
 
 import pytest
 
 from splitbrain.harness.check.explanations.row_anomalies import STUCK_REPLICA
-from splitbrain.harness.run.load.row_end import RECONNECT_S
+from splitbrain.harness.run.load.row_end import MAX_DELAY_S, RECONNECT_S
 from testkit.simulation.replication import Shard
 from testkit.simulation.running import assess
 from testkit.simulation.stores import Store
@@ -76,3 +78,20 @@ def test_a_replica_that_is_catching_up_passes(tmp_path, hold_back, wait_s, write
     assessment = play_row(tmp_path)
     assert assessment.get_part(ROW).results.convergence["still"], "it must still differ at the final reads"
     assert (assessment.exit_code, assessment.rows[ROW].valid) == (0, True)
+
+
+def test_a_former_primary_is_compared_although_it_failed_before_its_data_was_seen(tmp_path, hold_back, monkeypatch):
+    calls = itertools.count()
+
+    async def dump_slowly(client, prefix):
+        """The first comparison precedes the first write, and takes so long that the second follows the failure."""
+        entries = {} if next(calls) < Store().nodes else await dump(client, prefix)
+        await asyncio.sleep(0.5)
+        return entries
+
+    hold_back(inf, 0)
+    monkeypatch.setattr(Client, "dump", dump_slowly)
+    store = Store(election_delay_s=MAX_DELAY_S)
+    row = assess(tmp_path, store, "--nemesis", "assess,primary-kill").rows["primary-kill"]
+    assert row.new_primary
+    assert [finding.type for finding in row.findings] == ["replicas-differ"]

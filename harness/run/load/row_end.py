@@ -73,7 +73,10 @@ class RowEnd:
             return
         if earlier is None or not earlier["still"] or not self._plan.final_wait:
             return
-        followers = list_prompt_nodes(earlier["held"], (self._find_phase("healthy") or 0) / SECOND) - unrecovered
+        prompt = list_prompt_nodes(earlier["held"], (self._find_phase("healthy") or 0) / SECOND)
+        # A primary is not delayed on purpose, but may have failed before any comparison saw its data.
+        primaries = {claim.term.node for claim in Polls(self._events.seen).claims}
+        followers = (prompt | primaries) - unrecovered
         accesses = [access(node.name) for node in cluster.nodes if node.name in followers]
         monitor = ConvergenceMonitor(target, accesses, self._prefix, self._events.now)
         monitor.nodes, monitor.waited_for = list(cluster.nodes), True
