@@ -13,7 +13,7 @@ from splitbrain.harness.experiments.assessment.logbook import Logbook
 from splitbrain.harness.experiments.assessment.parts import NOT_REACHED
 from splitbrain.harness.experiments.assessment.player import Attempt, Player
 from splitbrain.harness.experiments.assessment.services import Service
-from splitbrain.harness.experiments.assessment.wishes import wants_episodes
+from splitbrain.harness.experiments.assessment.wishes import insists_on_episodes, wants_episodes
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.store.assessed_rows import AssessedRow
@@ -64,7 +64,7 @@ def would_be_found_again(rows: Iterable[AssessedRow]) -> bool:
 
 def _would_test_only_product(request: Request, service: Service, rows: Sequence[AssessedRow]) -> bool:
     """Return whether this is a lone server of a built-in system, whose rows have tested its settings."""
-    if not set(request.plan.nemesis).isdisjoint(defaults.NEMESIS_NAMES):  # the user has asked for them by name
+    if insists_on_episodes(request):
         return False
     if not any(row.service == service.name for row in rows):  # the gate has withheld all rows, so nothing else tests it
         return False

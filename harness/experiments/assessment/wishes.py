@@ -75,6 +75,13 @@ def wants_episodes(request: Request) -> bool:
     return defaults.ASSESS not in nemesis or not set(nemesis).isdisjoint(defaults.NEMESIS_NAMES)
 
 
+def insists_on_episodes(request: Request) -> bool:
+    """Return whether the user has asked for the episodes by name. Who omits a failure names them only to keep the rest as usual."""
+    plan = request.plan
+    omits_failure = not set(plan.excluded_faults).isdisjoint(list_failure_names())
+    return not omits_failure and not set(plan.nemesis).isdisjoint(defaults.NEMESIS_NAMES)
+
+
 def explain_unwanted(request: Request, failure: Failure) -> str:
     """Return why the user's options leave a failure out, or ""."""
     plan = request.plan

@@ -62,7 +62,10 @@ def test_a_row_that_spoils_its_copy_is_played_last_and_shown_in_its_place(projec
     assert not read_results().get("notes")
 
 
-@pytest.mark.parametrize(("words", "follow"), [([], False), (["--nemesis", "assess,default"], True), (["--nemesis", "default"], True)])
+@pytest.mark.parametrize(
+    ("words", "follow"),
+    [([], False), (["--nemesis", "-power-cut"], False), (["--nemesis", "assess,default"], True), (["--nemesis", "default"], True)],
+)
 def test_a_single_server_of_a_built_in_system_gets_them_only_by_name(project, single_server, words, follow):
     assert main(["run", *COPY, *words]) == 0
     assert ("default" in list_played(project)) == follow
