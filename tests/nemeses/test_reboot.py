@@ -163,3 +163,12 @@ def test_new_addresses_are_named_if_nothing_else_explains_a_broken_system():
     results = Results(1, "", False, broken=["not-recovered"])
     explain_reboots(results, SimpleNamespace(events=engine.events))
     assert [fix.says.partition(",")[0] for fix in results.fixes] == ["the reboot changed the addresses of db"]
+
+
+def test_an_application_that_gives_up_does_not_wait_for_a_job_that_has_finished():
+    migration = Program(THRICE, ends_s=0.0, listens=False)
+    app = Program(THRICE, ("db", "migration"), ready_s=inf, ends_s=0.0, retries=3)
+    results = judge(play(db=Program(ALWAYS, ready_s=0.3), migration=migration, app=app))
+    assert [(fix.says, fix.change.settings) for fix in results.fixes] == [
+        ("app spent its 3 retries before db was ready", ("app=unless-stopped",))
+    ]

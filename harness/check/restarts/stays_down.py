@@ -106,7 +106,11 @@ def _drop_jobs(boot: Boot) -> Boot:
     """Leave out the containers that turned out to be jobs. They are no finding, and a fix must not make them run forever."""
     jobs = {name for name, absentee in boot.absent.items() if absentee.fate is Fate.FINISHED}
     containers = {name: container for name, container in boot.host.containers.items() if name not in jobs}
-    absent = {name: absentee for name, absentee in boot.absent.items() if name not in jobs}
+    absent = {
+        name: replace(absentee, awaited=tuple(other for other in absentee.awaited if other not in jobs))
+        for name, absentee in boot.absent.items()
+        if name not in jobs
+    }
     return replace(boot, host=replace(boot.host, containers=containers), absent=absent)
 
 
