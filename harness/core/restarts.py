@@ -54,7 +54,7 @@ class HostedContainer(msgspec.Struct, frozen=True, omit_defaults=True):
     node          its name in the run; "" if it is no node
     is_tested     it belongs to the tested system, or is on the load's route
     is_front      it is a proxy or an application on that route
-    depends_on    the services that Compose starts before it
+    depends_on    the services that Compose starts before it, except optional ones
     is_in_deploy  its file has `deploy.restart_policy`, which overrides `restart`
     """
 

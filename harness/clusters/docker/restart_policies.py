@@ -49,9 +49,8 @@ def _describe(engine: Engine, inspection: Mapping[str, Any], services: Model) ->
     service = read_own_labels(engine, inspection["Config"].get("Labels"), inspection["Image"]).get(SERVICE, "")
     settings = services.get(service, {})
     is_in_deploy = "restart_policy" in (settings.get("deploy") or {})
-    return HostedContainer(
-        service, read_restart_policy(inspection), depends_on=tuple(list_dependencies(settings)), is_in_deploy=is_in_deploy
-    )
+    required = tuple(other for other, dependency in list_dependencies(settings).items() if dependency.get("required", True))
+    return HostedContainer(service, read_restart_policy(inspection), depends_on=required, is_in_deploy=is_in_deploy)
 
 
 def _list_jobs(copy: Copy, services: Model) -> set[str]:
