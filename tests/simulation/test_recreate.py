@@ -45,8 +45,9 @@ def test_a_throwaway_cluster_has_not_promised_to_keep_its_data(tmp_path):
     assert [DATA_FOLDER in cure.action for cure in row.cures] == [True]
 
 
-def test_a_limit_on_the_loss_holds_for_a_throwaway_cluster_too(tmp_path):
-    assessment = run(tmp_path, THROWAWAY, *ONLY_THE_ROW, "--max-loss", "0s")
+@pytest.mark.parametrize(("store", "limit"), [(THROWAWAY, "0s"), (THROWAWAY, "1h"), (MISPLACED, "1h")])
+def test_erased_data_exceeds_any_limit_on_the_loss(tmp_path, store, limit):
+    assessment = run(tmp_path, store, *ONLY_THE_ROW, "--max-loss", limit)
     assert assessment.exit_code == 1
     assert [DATA_FOLDER in fix.action for fix in assessment.get_part("recreate").results.fixes] == [True]
 

@@ -22,6 +22,7 @@ from splitbrain.harness.check.losses.loss_division import MAX_PAUSE_S, Stretch, 
 from splitbrain.harness.check.losses.loss_windows import has_loss_limit
 from splitbrain.harness.check.losses.write_account import may_hide_loss
 from splitbrain.harness.core.durations import format_upper_bound, parse_limit
+from splitbrain.harness.core.erasure import read_erasure
 from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, FaultCost
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.formatting import format_count
@@ -93,6 +94,8 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
     losses = [loss for counts in verdict.at_end for loss in counts.lost]
     if sum(loss.count for loss in losses) != sum(counts.on_no_node for counts in verdict.at_end):
         return _reject(verdict, "the loss is not accepted, since it could not be dated")
+    if _is_all_erased(case, losses):
+        return _reject(verdict, "no limit covers this loss, since `down` erases all data, however old it is")
     if not case.context.is_run:  # a file does not say which fault lost what, so all losses count as one
         rows = [FaultCost("", [], 0.0, None, max_loss_s=parse_limit("max_loss", case.context.max_loss))]
     if not rows:
@@ -121,6 +124,12 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
     accepted.set_reasons(*rest.list_reasons(), Reason(LOSS_ACCEPTED, statement))
     accepted.facts = verdict.facts | {LOSS_ACCEPTED: statement}
     return accepted
+
+
+def _is_all_erased(case: Case, losses: Sequence[Loss]) -> bool:
+    """Return whether no node's data has survived a `down`, and the loss of the first writes confirms that."""
+    erasure = read_erasure(case.context.events)
+    return erasure is not None and erasure.is_total and any(burst.is_initial for loss in losses for burst in loss.bursts)
 
 
 def _count_types(verdict: Verdict, types: Sequence[str]) -> str:
