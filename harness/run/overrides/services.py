@@ -31,7 +31,7 @@ class Unwritable(Exception):
 class Service:
     """A service, and its part of the override. All texts are in Compose's syntax, where `$$` is a dollar sign.
 
-    written  the entry point, command and environment in the user's files
+    written  the entry point, command, environment and volumes in the user's files
     changed  the keys of the override, except mounts
     files    path in the container -> the content of a new file
     binds    path in the container -> a file of the user's
@@ -111,6 +111,15 @@ def read_document(file: Path) -> dict[str, Any]:
     return document
 
 
+def list_included(document: dict[str, Any], folder: Path) -> list[Path]:
+    """Return the files that a Compose file names under `include`. Their paths are relative to `folder`."""
+    files = []
+    for entry in document.get("include") or ():
+        paths = entry["path"] if isinstance(entry, dict) else entry
+        files += [folder / path for path in ([paths] if isinstance(paths, str) else paths)]
+    return files
+
+
 def read_service(name: str, source: CopySource, launch: ServiceLaunch) -> Service:
     """Return a service as all the project's files together define it."""
     definitions = [found for file in source.files for found in _list_definitions(name, Path(file), Path(source.folder), 0)]
@@ -125,10 +134,8 @@ def _list_definitions(name: str, file: Path, folder: Path, depth: int) -> list[d
         raise Unwritable(f"the definition of {name} refers to itself")
     document = read_document(file)
     definitions = []
-    for entry in document.get("include") or ():
-        paths = entry["path"] if isinstance(entry, dict) else entry
-        for path in [paths] if isinstance(paths, str) else paths:
-            definitions += _list_definitions(name, folder / path, (folder / path).parent, depth + 1)
+    for included in list_included(document, folder):
+        definitions += _list_definitions(name, included, included.parent, depth + 1)
     own = (document.get("services") or {}).get(name)
     if own is None:
         return definitions
@@ -149,6 +156,7 @@ def _merge(definitions: Sequence[dict[str, Any]]) -> dict[str, Any]:
         if isinstance(definition, _Replacement):
             merged = {}
         merged |= {key: definition[key] for key in ("entrypoint", "command") if key in definition}
+        merged.setdefault("volumes", []).extend(definition.get("volumes") or ())
         variables = definition.get("environment", {})
         if variables is None or isinstance(variables, _Replacement):
             merged.pop("environment", None)

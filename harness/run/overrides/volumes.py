@@ -2,19 +2,35 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Sequence
+from itertools import count
 from pathlib import Path
 
-from splitbrain.harness.run.overrides.services import Service, Unwritable, read_document
+from splitbrain.harness.run.overrides.services import Service, list_included, read_document
 
 
 def mount_volumes(service: Service, points: Sequence[str]) -> None:
     """Give the service a volume at each point. Compose lets it replace an anonymous one of the user's files at the same point."""
-    declared = {key for file in service.source.files for key in read_document(Path(file)).get("volumes") or ()}
+    declared = {key for file in service.source.files for key in _list_volumes(Path(file), Path(service.source.folder))}
     for point in points:
+        name = re.sub(r"[^\w.-]+", "-", f"{service.name}{point}", flags=re.ASCII)
         # An existing volume may have other files, which a server would refuse, or take for its data.
-        key = re.sub(r"[^\w.-]+", "-", f"{service.name}{point}", flags=re.ASCII)
-        if key in declared:
-            raise Unwritable(f"the project already has a volume {key}")
-        service.volumes[point] = key
+        keys = (name if number == 1 else f"{name}-{number}" for number in count(1))
+        service.volumes[_find_spelling(service, point)] = next(key for key in keys if key not in declared)
+
+
+def _find_spelling(service: Service, point: str) -> str:
+    """Return a mount point as the user's anonymous volume has it. Compose 1 does not let `/data` replace `/data/`, and refuses the pair."""
+    targets = (mount["target"] if isinstance(mount, dict) else mount for mount in service.written["volumes"])
+    return next((target for target in targets if posixpath.normpath(target) == point), point)
+
+
+def _list_volumes(file: Path, folder: Path) -> list[str]:
+    """Return the keys of the volumes that a file declares, or any that it includes."""
+    document = read_document(file)
+    keys = list(document.get("volumes") or ())
+    for included in list_included(document, folder):
+        keys += _list_volumes(included, included.parent)
+    return keys

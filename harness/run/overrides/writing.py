@@ -205,12 +205,19 @@ def _store_service(folder: Path, service: Service) -> dict[str, Any]:
         replace_file(file, content)
         file.chmod(0o644)  # the server runs as another user
         binds[target] = str(file)
-    mounts: list[dict[str, Any]] = [
+    mounts: list[str | dict[str, Any]] = [
         {"type": "bind", "source": _format_source(path, service.source), "target": escape_dollars(target), "read_only": True}
         for target, path in binds.items()
     ]
-    mounts += [{"type": "volume", "source": key, "target": escape_dollars(target)} for target, key in service.volumes.items()]
+    mounts += [_format_volume(key, escape_dollars(target)) for target, key in service.volumes.items()]
     return service.changed | {"volumes": mounts} if mounts else service.changed
+
+
+def _format_volume(key: str, target: str) -> str | dict[str, Any]:
+    """With a target such as `/data/`, only the short syntax replaces the user's mount in all versions of Compose."""
+    if target != posixpath.normpath(target):
+        return f"{key}:{target}"
+    return {"type": "volume", "source": key, "target": target}
 
 
 def _format_source(path: str, source: CopySource) -> str:

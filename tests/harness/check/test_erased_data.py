@@ -112,3 +112,25 @@ def test_the_override_gives_each_service_a_volume_of_its_own(tmp_path, monkeypat
     assert [mount["source"] for mount in mounts] == list(override["volumes"])
     assert "starts empty" in text
     assert "can still be rescued" in text
+
+
+@pytest.mark.parametrize("file", ["compose.yaml", "included.yaml"])
+def test_the_new_volume_is_never_one_that_the_project_has(tmp_path, monkeypatch, file):
+    monkeypatch.chdir(tmp_path)
+    documents = {"compose.yaml": {"include": ["included.yaml"], "services": {"db": {}}}, "included.yaml": {}}
+    documents[file]["volumes"] = {"db-data": {}}
+    for name, document in documents.items():
+        Path(name).write_text(yaml.safe_dump(document))
+    (fix,) = list_volume_fixes(*take_down(db=ServiceStorage({"/data": IMAGE}, data_folders=["/data"])))
+    assert write(make_part(fix.change)).unapplied == {}
+    assert list(yaml.safe_load(Path("run/fix.yaml").read_text())["volumes"]) == ["db-data-2"]
+
+
+@pytest.mark.parametrize("mount", [f"{DATA}/", {"type": "volume", "target": f"{DATA}/"}])
+def test_the_new_volume_replaces_an_anonymous_one_by_the_same_spelling(tmp_path, monkeypatch, mount):
+    monkeypatch.chdir(tmp_path)
+    write_compose(Path(), {"db": {"volumes": ["./conf:/conf", mount]}})
+    (fix,) = list_volume_fixes(*take_down(db=describe({DATA: Backing.ANONYMOUS_VOLUME})))
+    write(make_part(fix.change))
+    (written,) = yaml.safe_load(Path("run/fix.yaml").read_text())["services"]["db"]["volumes"]
+    assert written == f"db-var-lib-db-data:{DATA}/"
