@@ -172,3 +172,22 @@ def test_an_application_that_gives_up_does_not_wait_for_a_job_that_has_finished(
     assert [(fix.says, fix.change.settings) for fix in results.fixes] == [
         ("app spent its 3 retries before db was ready", ("app=unless-stopped",))
     ]
+
+
+def test_the_dependency_of_a_dependency_is_needed_too():
+    engine = play(db=Program(ALWAYS), app=Program(ALWAYS, ("queue",)), queue=Program(NONE, ("registry",)), registry=Program(NONE))
+    assert [fix.change.settings for fix in judge(engine).fixes] == [("queue=unless-stopped", "registry=unless-stopped")]
+
+
+def test_a_service_that_had_a_port_is_no_job_although_it_exits_cleanly(monkeypatch):
+    app = Program(THRICE, ends_s=0.0)
+    boot = Engine.boot
+
+    async def boot_and_exit_cleanly(engine, token, names):
+        app.code = 0
+        return await boot(engine, token, names)
+
+    monkeypatch.setattr(Engine, "boot", boot_and_exit_cleanly)
+    results = judge(play(db=Program(ALWAYS), app=app))
+    assert results.valid is False
+    assert [fix.says for fix in results.fixes] == ["on-failure does not restart app, which exited with 0 after the boot"]

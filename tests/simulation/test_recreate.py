@@ -1,8 +1,12 @@
 """What the row `recreate` makes of erased data: a finding with its fix, an accepted one, or a loss that was not promised."""
 
+import json
+
 import pytest
 
+import splitbrain as sb
 from splitbrain.harness.check.assessed_row import judge_row
+from splitbrain.harness.core.protocols.recreation import RECREATION_DOUBT
 from splitbrain.harness.report.assessment.rows import format_row_verdict
 from splitbrain.harness.store.assessment import Part
 from testkit.simulation.recreation import DATA_FOLDER, PARENT_FOLDER
@@ -50,6 +54,24 @@ def test_erased_data_exceeds_any_limit_on_the_loss(tmp_path, store, limit):
     assessment = run(tmp_path, store, *ONLY_THE_ROW, "--max-loss", limit)
     assert assessment.exit_code == 1
     assert [DATA_FOLDER in fix.action for fix in assessment.get_part("recreate").results.fixes] == [True]
+
+
+def test_only_the_loss_of_a_throwaway_cluster_is_excused(tmp_path):
+    folder = run(tmp_path, Store(nodes=1, is_throwaway=True), *ONLY_THE_ROW).get_part("recreate").folder
+    history = folder / "history.jsonl"
+    *earlier, last = history.read_text().splitlines()
+    final_read = json.loads(last)
+    final_read["value"].append(10**6)  # nobody has written it
+    history.write_text("\n".join([*earlier, json.dumps(final_read), ""]))
+    assert sb.check(folder).results.valid is False
+
+
+@pytest.mark.parametrize("store", [Store(nodes=1), MISPLACED])
+def test_an_up_that_was_not_played_to_its_end_gives_no_verdict(tmp_path, store):
+    folder = run(tmp_path, store, *ONLY_THE_ROW).get_part("recreate").folder
+    with (folder / "events.jsonl").open("a") as events:
+        print(json.dumps({"time": 10**10, "event": RECREATION_DOUBT, "says": "`up` failed, although no service did"}), file=events)
+    assert sb.check(folder).results.valid == "unknown"
 
 
 @pytest.mark.slow

@@ -95,6 +95,11 @@ def test_any_service_can_show_that_the_project_is_meant_to_last(other, is_throwa
     assert erasure.is_throwaway is is_throwaway
 
 
+def test_a_misplaced_volume_shows_that_too():
+    erasure, _ = take_down(db=describe({"/var/lib/db": NAMED, DATA: IMAGE}))
+    assert (erasure.is_total, erasure.is_throwaway) == (True, False)
+
+
 def test_one_node_that_keeps_its_data_prevents_a_second_set_up():
     erasure, _ = take_down(db1=describe({DATA: NAMED}), db2=describe({DATA: IMAGE}))
     assert (erasure.has_hit_holders, erasure.is_total) == (True, False)

@@ -38,9 +38,9 @@ def follow(monkeypatch):
     """Return a function that waits for a project with these callers, and returns its events and the time of the wait."""
     monkeypatch.setattr(moved_nodes, "asyncio", SimpleNamespace(sleep=AsyncMock()))
 
-    async def wait(**calls_until_s):
+    async def wait(programs=PROGRAMS, **calls_until_s):
         events, mover = [], Mover(calls_until_s)
-        containers = {node: Container(name=node, processes=((program,),)) for node, program in PROGRAMS.items()}
+        containers = {node: Container(name=node, processes=((program,),)) for node, program in programs.items()}
         nodes = [Node("n1", 0), Node("n2", 1, instance=Instance("Redis", "sentinel")), Node("n3", 2), Node("n4", 3)]
         apart = {"n3": "a proxy", "n4": "unknown"}
         cluster = SimpleNamespace(
@@ -77,6 +77,12 @@ async def test_other_callers_fail_nothing_but_explain_a_failure(follow):
     of_sentinel, of_service = select_address_fixes(events, ["two-primaries"], has_other_fix=False)
     assert "n2 still connects" in of_sentinel.says and "resolve-hostnames" in of_sentinel.action
     assert "n4 still connects" in of_service.says
+
+
+async def test_a_member_whose_container_runs_a_proxy_is_judged_as_a_member(follow):
+    events, _ = await follow(PROGRAMS | {"n2": "haproxy"}, n2=1000)
+    (moved,) = events
+    assert [caller["kind"] for caller in moved["callers"]] == ["member"]
 
 
 def test_a_caller_with_long_pauses_is_still_calling():

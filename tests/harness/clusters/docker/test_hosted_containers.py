@@ -38,3 +38,9 @@ def read_host(tmp_path, monkeypatch):
 def test_an_optional_dependency_is_not_needed(read_host):
     app = {"restart": "always", "depends_on": {"queue": {}, "tracer": {"required": False}}}
     assert read_host({"db": {}, "app": app, "queue": {}, "tracer": {}}).list_needed() == ["db", "app", "queue"]
+
+
+def test_a_job_is_left_out_with_its_policy(read_host):
+    app = {"depends_on": {"migration": {"condition": "service_completed_successfully"}}}
+    host = read_host({"db": {}, "app": app, "migration": {"restart": "on-failure"}, "seed": {"restart": "always"}}, jobs=("seed",))
+    assert (list(host.containers), host.has_policies) == (["db", "app"], False)
