@@ -85,6 +85,11 @@ def list_standing_risks(events: Events) -> list[Fix]:
     return [_make_fix(found, "", serving, events) for found in _read_recorded(events).standing]
 
 
+def can_spread_crash_loss(events: Events) -> bool:
+    """Return whether the system has several servers, and a setting by which a mere crash of one loses writes."""
+    return len(_list_serving(events)) > 1 and bool(_list_risks(events, ["crash"]))
+
+
 def list_companions(fixes: Sequence[Fix], events: Events) -> list[Fix]:
     """Return the servers' other risks that would lose the same writes once these fixes are made."""
     mechanisms = {mechanism for fix in fixes for mechanism in COMPANIONS.get(fix.mechanism, ())}

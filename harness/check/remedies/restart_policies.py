@@ -4,14 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from splitbrain.harness.check.remedies.fixes import Events, can_spread_crash_loss
 from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.restarts import ANY_EXIT, RESTART_PROGRAM, Host
 
 MECHANISM = "restart-policy"
 POLICY = "unless-stopped"
+QUICK_RESTART_CAUTION = (
+    "With a restart policy, a primary that crashes returns before any failover, and its replicas copy what it has lost: "
+    "make its writes durable first"
+)
 
 
-def suggest_policy(host: Host, cause: str = "") -> Fix | None:
+def suggest_policy(host: Host, events: Events, cause: str = "") -> Fix | None:
     """Return the fix for all needed containers that Docker may leave down, or None if there are none.
 
     Without a `cause` it describes their policies, so that all runs on a project give the same one.
@@ -25,7 +30,8 @@ def suggest_policy(host: Host, cause: str = "") -> Fix | None:
         return Fix(says, action, MECHANISM, change=Change(obstacle="not all of these containers belong to a Compose project"))
     containers = [host.containers[name] for name in weak]
     settings = tuple(sorted({f"{each.service}={ANY_EXIT if each.is_in_deploy else POLICY}" for each in containers}))
-    return Fix(says, _describe_action(host, weak), MECHANISM, change=Change(RESTART_PROGRAM, settings))
+    caution = QUICK_RESTART_CAUTION if can_spread_crash_loss(events) else ""
+    return Fix(says, _describe_action(host, weak), MECHANISM, change=Change(RESTART_PROGRAM, settings, caution))
 
 
 def describe_missing_policy(services: Sequence[str]) -> str:

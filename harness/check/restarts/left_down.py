@@ -34,7 +34,7 @@ def add_left_down(results: Results, context: CheckContext, timeline: Timeline) -
     nodes = {*_list_struck(host, policies, timeline.faults), *_list_exited(policies, events)}
     if nodes:
         note_left_down(results, host, [by_node[node] for node in nodes], context.servers)
-        add_cure(results, host)
+        add_cure(results, host, events)
 
 
 def note_left_down(results: Results, host: Host, names: Sequence[str], servers: Sequence[str]) -> None:
@@ -46,9 +46,9 @@ def note_left_down(results: Results, host: Host, names: Sequence[str], servers: 
     results.stays_down |= any(layer and down.issuperset(layer) for layer in (servers, fronts))
 
 
-def add_cure(results: Results, host: Host) -> None:
+def add_cure(results: Results, host: Host, events: Events) -> None:
     """Add the restart policy to `cures`, once."""
-    cure = suggest_policy(host)
+    cure = suggest_policy(host, events)
     if cure is not None and cure not in results.cures:
         results.cures.append(cure)
 

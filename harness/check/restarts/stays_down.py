@@ -69,20 +69,20 @@ def explain_reboots(results: Results, context: CheckContext) -> None:
     _explain_moves(results, boots)
     absences = [absence for absence in _list_absences(boots) if absence.is_certain]
     if not absences:
-        _explain_escapes(results, boots)
+        _explain_escapes(results, boots, context.events)
         return
     host = absences[0].host
     note_left_down(results, host, [absence.container for absence in absences if absence.host is host], context.servers)
     if STAYS_DOWN not in results.broken:
-        add_cure(results, host)
-    elif fix := suggest_policy(host, _join_causes(absences)):
+        add_cure(results, host, context.events)
+    elif fix := suggest_policy(host, context.events, _join_causes(absences)):
         results.fixes.append(fix)
 
 
-def _explain_escapes(results: Results, boots: Sequence[Boot]) -> None:
+def _explain_escapes(results: Results, boots: Sequence[Boot], events: Events) -> None:
     if escapes := list(_describe_escapes(boots)):
         results.warnings += [f"{escape}, so a slower start of what it needs would leave it down" for escape in escapes]
-        add_cure(results, boots[0].host)
+        add_cure(results, boots[0].host, events)
 
 
 def _describe_escapes(boots: Sequence[Boot]) -> Iterator[str]:
