@@ -104,14 +104,14 @@ FAILURES = (
     ),
     Failure(
         name="new-address",
-        says="{primary} changes its address",
+        says="{primary} gets a new IP",
         manual="The primary is stopped, and returns at another IP address, while its peers, managers and proxies keep running.",
         steps=lambda layout: [move_primary(layout)],
         needs=(explain_no_move,),
         copy_only=ONLY_IN_COPY,
         must_be_named=True,
         spoils_copy=True,  # an idle service may still have the old address, and a Sentinel keeps it as that of a replica
-        expects=Expectation.RECOVERY,
+        expects=Expectation.REDEPLOY,
         loses_by=(),
         loses_unreplaced_by=(),
     ),

@@ -22,6 +22,7 @@ class Expectation(Enum):
     TAKEOVER = auto()  # another node replaces the primary, if the system fails over at all
     RETURN = auto()  # no node is left to serve, and all come back
     RESTART = auto()  # Docker brings the node back, and it serves again without anybody's help
+    REDEPLOY = auto()  # a node is back too soon for a takeover, and the system serves again
     RECOVERY = auto()  # it may fail over or stop serving, and serves again afterwards
 
 

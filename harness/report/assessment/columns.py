@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 import textwrap
 from collections.abc import Sequence
-from itertools import zip_longest
+from itertools import product, zip_longest
+from typing import NamedTuple
 
 from splitbrain.harness.report.fault_costs import COLUMN_GAP
 
@@ -13,18 +14,23 @@ MAX_CELL_LINES = 3
 _UNIT_SPACE = re.compile(r"(?<=\d) (?=s\b)")
 
 
+class _Column(NamedTuple):
+    """A column at one width, with the number of lines of each of its cells."""
+
+    width: int
+    heights: tuple[int, ...]
+
+
 def fit_columns(heading: Sequence[str], rows: Sequence[Sequence[str]], width: int) -> list[int] | None:
-    """Return the width of each column, or None if the table cannot be that narrow. The heading and the first column never wrap."""
-    columns = list(zip(heading, *rows, strict=True))
-    widths = [max(map(len, column)) for column in columns]
-    while sum(widths) + len(COLUMN_GAP) * (len(widths) - 1) > width:
-        # Narrow the column for which that adds the fewest lines, and among those the widest.
-        candidates = [index for index in range(1, len(columns)) if _can_wrap(columns[index], widths[index] - 1)]
-        if not candidates:
-            return None
-        narrower = [[each - (at == index) for at, each in enumerate(widths)] for index in candidates]
-        widths = min(narrower, key=lambda option: (_count_lines(rows, option), max(option[1:])))
-    return widths
+    """Return the widths that give the fewest lines, or None if the table cannot be that narrow. Heading and first column never wrap."""
+    first, *others = zip(heading, *rows, strict=True)
+    first_width = max(map(len, first))
+    room = width - first_width - len(COLUMN_GAP) * len(others)
+    layouts = [layout for layout in product(*map(_list_forms, others)) if sum(column.width for column in layout) <= room]
+    if not layouts:
+        return None
+    best = min(layouts, key=_count_lines)
+    return [first_width, *(column.width for column in best)]
 
 
 def align_cells(cells: Sequence[str], widths: Sequence[int]) -> list[str]:
@@ -34,16 +40,21 @@ def align_cells(cells: Sequence[str], widths: Sequence[int]) -> list[str]:
     return [COLUMN_GAP.join(map(str.ljust, line, widths)).rstrip() for line in zip_longest(*wrapped, fillvalue="")]
 
 
-def _count_lines(rows: Sequence[Sequence[str]], widths: Sequence[int]) -> int:
-    return sum(len(align_cells(cells, widths)) for cells in rows)
-
-
-def _can_wrap(column: Sequence[str], width: int) -> bool:
+def _list_forms(column: Sequence[str]) -> list[_Column]:
+    """Return the column at each width that saves some cell a line. There are few of those, so all their combinations can be tried."""
     title, *cells = column
-    if len(title) > width:
-        return False
-    wrapped = [_wrap_cell(cell, width) for cell in cells]
-    return all(len(lines) <= MAX_CELL_LINES and max(map(len, lines), default=0) <= width for lines in wrapped)
+    narrowest: dict[tuple[int, ...], int] = {}  # by the heights
+    for width in range(len(title), max(map(len, column)) + 1):
+        wrapped = [_wrap_cell(cell, width) for cell in cells]
+        if all(len(lines) <= MAX_CELL_LINES and max(map(len, lines), default=0) <= width for lines in wrapped):
+            narrowest.setdefault(tuple(map(len, wrapped)), width)
+    return [_Column(width, heights) for heights, width in narrowest.items()]
+
+
+def _count_lines(layout: Sequence[_Column]) -> tuple[int, int]:
+    """Return the lines of the table, and then those of all its cells."""
+    rows = list(zip(*(column.heights for column in layout), strict=True))
+    return sum(map(max, rows)), sum(map(sum, rows))
 
 
 def _wrap_cell(cell: str, width: int) -> list[str]:

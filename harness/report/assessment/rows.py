@@ -169,7 +169,7 @@ def _list_cells(row: AssessedRow, own: Results) -> list[str]:
 
 def waits_for_node(row: AssessedRow) -> bool:
     """Return whether a row's downtime is only as long as the run kept a node away. If all are away, that goes without saying."""
-    return row.down_until_healed and get_expectation(row.failure) in (Expectation.NO_OUTAGE, Expectation.TAKEOVER)
+    return row.down_until_healed and get_expectation(row.failure) in (Expectation.NO_OUTAGE, Expectation.TAKEOVER, Expectation.REDEPLOY)
 
 
 def waits_for_end(row: AssessedRow) -> bool:
