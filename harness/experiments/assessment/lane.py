@@ -109,6 +109,7 @@ class Lane:
         if self._signals < times:
             self._signals += 1
             os.kill(self.pid, signal.SIGTERM)
+            self.send(None)  # Python drops an interruption that strikes in a finalizer, and the lane would then wait for ever
 
     def reap(self) -> None:
         """Wait for its end."""

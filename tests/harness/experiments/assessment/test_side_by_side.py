@@ -155,6 +155,12 @@ def test_a_disturbed_row_counts_only_as_played_alone(lanes, first_try, events):
     assert any("set-aside/" in note for note in read_results().get("notes", ())) == bool(first_try)
 
 
+def test_a_row_over_a_bound_of_its_acceptance_is_played_again(lanes):
+    Path("accepted.toml").write_text('accept."lost-write: primary-kill in shop_n" = { reason = "known", max_count = 1 }')
+    lanes.first_try = {"primary-kill": LOSS}
+    assert (main(["run", *THREE, "--accept", "accepted.toml"]), len(list_runs("primary-kill"))) == (0, 2)
+
+
 def test_a_finding_that_recurs_alone_stands(lanes):
     lanes.outcomes, lanes.events = {"primary-kill": LOSS}, {"primary-kill": [OVERLOAD]}
     assert main(["run", *THREE]) == 1
@@ -197,6 +203,20 @@ def test_a_copy_that_would_come_too_late_is_not_waited_for(lanes):
     lanes.during = {ROWS[1]: lambda: await_condition(lambda: len(list_copies()) == 2)}
     assert main(["run", *THREE]) == 0
     assert time.monotonic() - began < 50 and not read_journal("orphan")
+
+
+def test_a_lane_that_misses_its_interruption_still_leaves(lanes):
+    def start_deafly():
+        signal.signal(signal.SIGALRM, signal.SIG_DFL)
+        signal.alarm(20)  # or it might wait for an order for ever
+        with contextlib.suppress(KeyboardInterrupt):  # as Python does in a finalizer
+            record("starting")
+            hang()
+
+    lanes.start_twin, lanes.company = start_deafly, 0
+    lanes.during = {ROWS[1]: lambda: await_condition(lambda: read_journal("starting"))}
+    assert main(["run", *THREE]) == 0
+    assert not read_journal("orphan")
 
 
 def test_stop_on_anomaly_lets_the_running_rows_end_and_begins_no_other(lanes):
