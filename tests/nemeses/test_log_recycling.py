@@ -8,7 +8,7 @@ from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.run.planning.operator_faults import fit_mechanisms
 from splitbrain.harness.store.plan import Plan
-from splitbrain.targets.postgres.wal_recycling import SYNCHRONOUS_COUNT
+from splitbrain.targets.postgres.wal_recycling import SYNCHRONOUS_COUNT, Limit, Retention
 
 
 def find_mechanism(name, **fields):
@@ -46,3 +46,13 @@ def test_other_systems_say_why_not(name, reason):
 def test_the_number_of_synchronous_standbys(names, count):
     match = SYNCHRONOUS_COUNT.match(names)
     assert (match and match[1]) == count
+
+
+@pytest.mark.parametrize(
+    ("kept", "slot_limit", "slots", "is_left_alone"),
+    [(0, None, (), False), (1, None, (), True), (3, None, (), True), (4, None, (), False), (0, 3, ("a",), True), (0, 3, (), False)],
+)
+def test_a_retention_of_a_few_segments_is_not_tested(kept, slot_limit, slots, is_left_alone):
+    limit = None if slot_limit is None else Limit("max_slot_wal_keep_size", f"{16 * slot_limit}MB", slot_limit)
+    retention = Retention(Limit("wal_keep_size", f"{16 * kept}MB", kept), limit, slots, is_patroni=False)
+    assert retention.is_too_small_to_test() is is_left_alone

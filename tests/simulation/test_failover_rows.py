@@ -1,12 +1,16 @@
 """A manager that promotes nobody fails a row only with evidence, and an outage without the coordinator is a cost with a cure."""
 
+from unittest.mock import AsyncMock
+
 import pytest
 from msgspec.structs import replace
 
 import splitbrain as sb
 from splitbrain.harness.core.failures.failover_waits import MAX_TAKEOVER_S, compute_usual_wait_s
+from splitbrain.harness.core.protocols.failover_managers import Diagnosis
 from splitbrain.harness.store.assessment import read_assessment
-from testkit.simulation.manager import CAUSE, FAILSAFE, PROMOTE
+from testkit.simulation import target
+from testkit.simulation.manager import CAUSE, FAILSAFE, PROMOTE, Manager
 from testkit.simulation.running import assess
 from testkit.simulation.stores import FAILOVER_S, Store
 
@@ -65,6 +69,22 @@ def test_the_verdict_depends_on_the_evidence(tmp_path, admits, overloaded, valid
     assert row.valid == valid
     assert says in printed
     assert row.cures == ([PROMOTE] if admits == "refusal" else [])
+
+
+def test_a_replica_that_answers_no_poll_may_have_been_promoted(tmp_path, monkeypatch):
+    note_answer = target.note_role_answer
+    monkeypatch.setattr(target, "note_role_answer", lambda node, has_answered: note_answer(node, has_answered and node != "n3"))
+    row, printed = play_row(tmp_path, replace(IDLE, admits="nothing"), "primary-kill")
+    assert row.valid == "unknown"
+    assert "did not answer all polls" in printed
+
+
+def test_a_manager_that_the_copy_may_hinder_is_not_blamed(tmp_path, monkeypatch):
+    doubt = "a member announces 192.0.2.7, which is outside the copy"
+    monkeypatch.setattr(Manager, "explain_no_failover", AsyncMock(return_value=Diagnosis(cause=CAUSE, doubt=doubt)))
+    row, printed = play_row(tmp_path, IDLE, "primary-kill")
+    assert row.valid == "unknown"
+    assert doubt in printed
 
 
 def test_a_slow_manager_gets_the_time_that_its_timers_need(tmp_path):

@@ -5,9 +5,11 @@ import itertools
 from math import inf
 
 import pytest
+from msgspec.structs import replace
 
 from splitbrain.harness.check.explanations.row_anomalies import STUCK_REPLICA
-from splitbrain.harness.run.load.row_end import MAX_DELAY_S, RECONNECT_S
+from splitbrain.harness.run.load import driver
+from splitbrain.harness.run.load.row_end import MAX_DELAY_S, RECONNECT_S, RowEnd
 from testkit.simulation.replication import Shard
 from testkit.simulation.running import assess
 from testkit.simulation.stores import Store
@@ -70,6 +72,13 @@ def test_a_stuck_replica_fails_the_row_unless_that_is_accepted(tmp_path, hold_ba
     assert "has replicas that differ" in assessment.printed
     (tmp_path / "accepted.toml").write_text(f'accept."{finding.name}" = "it is rebuilt each night"')
     assert play_row(tmp_path / "second", "--accept", str(tmp_path / "accepted.toml")).exit_code == 0
+
+
+def test_on_a_running_project_it_may_only_be_busy(tmp_path, hold_back, monkeypatch):
+    hold_back(inf, 0)
+    monkeypatch.setattr(driver, "RowEnd", lambda plan, *others: RowEnd(replace(plan, compose="shop"), *others))
+    row = play_row(tmp_path).rows[ROW]
+    assert (row.valid, [reason.code for reason in row.reasons]) == ("unknown", ["replicas-unsettled"])
 
 
 @pytest.mark.parametrize(("wait_s", "writes_per_s"), [(RECONNECT_S - 10, 1000), (0, 0.1)], ids=["late", "slow"])

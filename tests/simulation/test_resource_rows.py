@@ -1,9 +1,12 @@
 """The rows `clock-step` and `disk-full` pass only on evidence that they have reached the server."""
 
+from unittest.mock import AsyncMock
+
 from splitbrain.harness.store.events import read_events
 from splitbrain.nemeses.clock import NOT_FOLLOWED
 from testkit.simulation.running import run
 from testkit.simulation.stores import Store
+from testkit.simulation.target import SimulatedStore
 
 
 def get_omission(assessment, failure):
@@ -16,6 +19,24 @@ def test_rows_that_do_not_reach_the_server_are_not_played(tmp_path):
     assert (assessment.rows, assessment.results.valid) == ({}, "unknown")
     assert get_omission(assessment, "clock-step") == NOT_FOLLOWED
     assert "neither reported a lack of space nor exited" in get_omission(assessment, "disk-full")
+
+
+def test_a_server_that_cannot_tell_its_time_gets_the_step(tmp_path, monkeypatch):
+    monkeypatch.setattr(SimulatedStore, "read_clock", AsyncMock(return_value=None))
+    assessment = run(tmp_path, Store(nodes=1), "--nemesis", "assess,clock-step")
+    assert assessment.rows["clock-step"].valid is True
+
+
+def test_work_that_lacked_space_is_resumed_once_there_is_some(tmp_path, monkeypatch):
+    actions, resumed = SimulatedStore.full_disk_actions(None), tmp_path / "resumed"
+
+    async def resume(access):
+        await actions.press(access)  # this fails while the disk is full
+        resumed.touch()  # the row has a process of its own
+
+    monkeypatch.setattr(SimulatedStore, "full_disk_actions", lambda _: actions._replace(resume=resume))
+    run(tmp_path, Store(nodes=1), "--nemesis", "assess,disk-full")
+    assert resumed.exists()
 
 
 def test_a_single_server_takes_a_few_seconds(tmp_path):

@@ -96,6 +96,11 @@ def test_each_declared_failure_is_either_played_or_listed(project, capsys, words
     assert all(row["says"] in printed or row["failure"] in printed for row in rows)
 
 
+def test_a_running_project_gets_only_the_plainest_failures_without_naming_them():
+    unasked = [failure.name for failure in playing.FAILURES if not failure.copy_only and not failure.must_be_named]
+    assert unasked == ["replica-restart", "primary-stop", "primary-kill", "primary-isolation", "controller-kill"]
+
+
 def test_each_row_has_one_fault_and_a_load_that_counts_losses(project):
     main(["run", *COPY, "--service", "etcd,web"])
     *rows, episodes = project.setups
