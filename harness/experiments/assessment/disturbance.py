@@ -7,10 +7,14 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from splitbrain.harness.check.assessed_row import judge_row
+from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED
 from splitbrain.harness.core.overload import measure_overload_s
 from splitbrain.harness.experiments.assessment.player import Attempt
+from splitbrain.harness.store.accepted_rows import LOST_WRITE
+from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import Acceptance
 from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.results import Results
 
 MAX_STALL_NS = 1e9  # of the clients' process; the nodes may have stood still for as long, which can set off an election
 TIMED_FINDINGS = frozenset({"outage-too-long", "latency-too-high"})
@@ -25,6 +29,8 @@ def explain_disturbance(attempt: Attempt, folder: Path, accepted: Mapping[str, A
     if attempt.results is None:  # nothing was injected
         return ""
     row = judge_row(attempt.part, attempt.results, False, accepted)
+    if _has_only_certain_loss(row, attempt.results):  # a second try could be luckier, but those writes are gone
+        return ""
     events = read_events(folder / attempt.part.folder / "events.jsonl")
     end_ns = math.inf
     if row.valid is True:  # its figures are complete once the system has recovered
@@ -36,3 +42,12 @@ def explain_disturbance(attempt: Attempt, folder: Path, accepted: Mapping[str, A
     if any(finding.fails and (finding.exceeds or finding.type in TIMED_FINDINGS) for finding in row.findings):
         return OVER_A_LIMIT
     return ""
+
+
+def _has_only_certain_loss(row: AssessedRow, results: Results) -> bool:
+    """Return whether a row fails only for writes that no node has, and would fail however few they were."""
+    failing = [finding for finding in row.findings if finding.fails]
+    has_limit = any(reason.code == LOSS_NOT_ACCEPTED for reason in results.reasons)
+    if not row.lost or not failing or has_limit:
+        return False
+    return all(finding.type == LOST_WRITE and not finding.exceeds for finding in failing)

@@ -15,8 +15,9 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.clusters.docker.copies import lifecycle
 from splitbrain.harness.clusters.docker.copies.user_commands import export_variables
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.core.verdict import AtEnd, Reason
 from splitbrain.harness.experiments import copy_series, single_run
 from splitbrain.harness.experiments.assessment import lane_leftovers, room, side_by_side
 from splitbrain.harness.run.preparation import facts
@@ -144,7 +145,7 @@ def test_no_row_follows_on_a_broken_copy_and_the_episodes_get_a_sound_one(lanes,
 
 @pytest.mark.parametrize(
     ("first_try", "events"),
-    [(BROKEN, [OVERLOAD]), (LOSS, [SETTLE, OVERLOAD]), (BROKEN, [STALL]), (TOO_LONG, []), (None, []), ({}, [OVERLOAD])],
+    [(BROKEN, [OVERLOAD]), (BROKEN, [SETTLE, OVERLOAD]), (BROKEN, [STALL]), (TOO_LONG, []), (None, []), ({}, [OVERLOAD])],
 )
 def test_a_disturbed_row_counts_only_as_played_alone(lanes, first_try, events):
     lanes.first_try, lanes.events = {"primary-kill": first_try}, {"primary-kill": events}
@@ -162,9 +163,20 @@ def test_a_row_over_a_bound_of_its_acceptance_is_played_again(lanes):
 
 
 def test_a_finding_that_recurs_alone_stands(lanes):
-    lanes.outcomes, lanes.events = {"primary-kill": LOSS}, {"primary-kill": [OVERLOAD]}
+    lanes.outcomes, lanes.events = {"primary-kill": BROKEN}, {"primary-kill": [OVERLOAD]}
     assert main(["run", *THREE]) == 1
     assert len(list_runs("primary-kill")) == 2
+
+
+def test_lost_writes_count_even_if_the_machine_was_overloaded(lanes):
+    lanes.first_try, lanes.events = {"primary-kill": LOSS}, {"primary-kill": [OVERLOAD]}
+    assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (1, 1)
+
+
+def test_a_loss_over_the_users_limit_is_played_again(lanes):
+    lanes.first_try = {"primary-kill": {**LOSS, "reasons": [Reason(LOSS_NOT_ACCEPTED, "it exceeds --max-loss")]}}
+    lanes.events = {"primary-kill": [OVERLOAD]}
+    assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (0, 2)
 
 
 def test_load_after_the_recovery_costs_a_valid_row_no_repetition(lanes):
