@@ -36,7 +36,7 @@ def assess(folder, file, must=(), may=(), lacks=()):
 def assess_case(folder, file, case):
     """Assess a project that has labels in bench/assessment.toml."""
     (label,) = CASES[case]["services"]
-    return assess(folder, file, label["must"], label["may"])
+    return assess(folder, file, label["must"], label["may"], lacks=["primary-crash"])  # these files have no restart policy
 
 
 @pytest.mark.smoke
@@ -50,7 +50,7 @@ def test_etcd(tmp_path):
     for name in names:
         own = [f"--name={name}", f"--advertise-client-urls=http://{name}:2379", f"--initial-advertise-peer-urls=http://{name}:2380"]
         services[name] = {"image": image, "command": [*shared, *own], "volumes": ["/data"]}
-    rows = assess(tmp_path, write_compose(tmp_path, services), lacks=["replica-absence", "coordinator-down"])
+    rows = assess(tmp_path, write_compose(tmp_path, services), lacks=["primary-crash", "replica-absence", "coordinator-down"])
     assert all(rows[name]["new_primary"] for name in ("primary-kill", "primary-isolation", "primary-freeze"))
     assert rows["primary-isolation"]["stale_reads"] == 0
 
