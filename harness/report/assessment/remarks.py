@@ -17,6 +17,7 @@ from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.protocols.points import PLACES
+from splitbrain.harness.core.restarts import STAYS_DOWN
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.assessment.rows import (
     describe_absence,
@@ -223,7 +224,7 @@ def _describe_standing_risks(results: Results) -> list[str]:
 
 
 def _describe_left_down(row: AssessedRow, own: Results) -> list[str]:
-    if not row.left_down or row.valid is False:  # a finding has its own sentence
+    if not row.left_down or any(finding.type == STAYS_DOWN for finding in row.findings):  # that has its own sentence
         return []
     return [f"Docker would not start {', '.join(row.left_down)} again, so Splitbrain did"]
 
