@@ -275,7 +275,7 @@ def _describe_missed_takeover(row: AssessedRow, own: Results) -> str:
     absence = f"in the {format_seconds(row.fault_s)} that it was away"
     if get_expectation(row.failure) is Expectation.TAKEOVER and cost.primaries and not row.new_primary:
         return f"no other node was seen to take over {absence}"
-    if not waits_for_node(row):
+    if not waits_for_node(row) or get_expectation(row.failure) is Expectation.REDEPLOY:  # nothing had the time to take over
         return ""
     if row.new_primary:
         return f"writes did not resume {absence}, although {row.new_primary} became primary"
