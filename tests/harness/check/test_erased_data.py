@@ -11,7 +11,7 @@ from splitbrain.harness.clusters.docker.copies.backings import add_borrowed, lis
 from splitbrain.harness.core.erasure import read_erasure
 from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, Backing, ProjectStorage, ServiceStorage
 from testkit.harness.copies import write_compose
-from tests.harness.run.overrides.test_writing import make_part, write
+from tests.harness.run.overrides.made_up_parts import make_part, write
 
 NAMED, BIND, IMAGE = Backing.NAMED_VOLUME, Backing.BIND_MOUNT, Backing.IMAGE_VOLUME
 DATA = "/var/lib/db/data"

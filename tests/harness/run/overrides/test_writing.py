@@ -1,6 +1,5 @@
 """An override changes how each kind of project starts its server, repeats no secret, or says why it cannot."""
 
-import json
 import os
 import shlex
 import subprocess
@@ -17,13 +16,11 @@ from splitbrain.harness.experiments import single_run
 from splitbrain.harness.run.overrides.writing import write_override
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.store.results import Results
 from testkit.harness.copies import write_compose
+from tests.harness.run.overrides.made_up_parts import OFFICIAL, SYNC, make_part, write
 
-SYNC = Change("redis", ("appendfsync=always",))
 SYNCHRONOUS = Change("patroni", ("bootstrap.dcs.synchronous_mode=true",))
 FLAGS = ["--appendfsync", "always"]
-OFFICIAL = {"entrypoint": ["docker-entrypoint.sh"], "command": ["redis-server"]}
 BITNAMI = {"entrypoint": ["/opt/bitnami/scripts/redis/entrypoint.sh"], "command": ["/opt/bitnami/scripts/redis/run.sh"]}
 PROGRAMS = {
     "docker-entrypoint.sh": 'case "$1" in -*) set -- redis-server "$@";; esac; exec "$@"',
@@ -39,18 +36,6 @@ def project(tmp_path, monkeypatch):
     for name, script in PROGRAMS.items():
         Path(name).write_text(f"#!/bin/sh\n{script}\n")
         Path(name).chmod(0o755)
-
-
-def make_part(change=SYNC, launch=OFFICIAL, services=("db", "db"), folder="run", events=()):
-    Path(folder).mkdir()
-    nodes = {f"n{at}": {"service": name, **launch} for at, name in enumerate(services, 1)}
-    lines = [json.dumps({"time": 0, **event}) + "\n" for event in ({"event": "launches", "nodes": nodes}, *events)]
-    Path(folder, "events.jsonl").write_text("".join(lines))
-    return Results(1, folder, False, fixes=[Fix("it is weak", "Fix it", "power-cut", nodes=list(nodes), change=change)])
-
-
-def write(part, *more_files):
-    return write_override(Path(part.path), Plan("", compose_files=list(map(os.path.abspath, ["compose.yaml", *more_files]))), [part])
 
 
 def read_changed(folder="run"):
