@@ -5,9 +5,12 @@ https://redis.io/docs/latest/operate/oss_and_stack/management/replication/
 
 from __future__ import annotations
 
+import asyncio
+
 from splitbrain.harness.core.errors import Definite, Unsupported
 from splitbrain.harness.core.protocols.log_recycling import Recycling
 from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.targets.redis import topology
 from splitbrain.targets.redis.connection import RedisConnection
 
@@ -15,6 +18,7 @@ MB = 1 << 20
 MAX_BACKLOG_BYTES = 32 * MB  # half the default soft limit of a replica's output buffer, which the connected ones must not reach
 FILLER = "0" * (64 << 10)
 SLACK_BYTES = MB  # from Redis 7, the backlog is trimmed in blocks, and a little at a time
+REPLICA_WAIT_S, POLL_S = 8.0, 0.05
 
 
 async def overrun_backlog(access: Access, shard_key: str) -> Recycling:
@@ -45,7 +49,18 @@ async def _write_past(connection: RedisConnection, key: str, offset: int, most_b
     """Write until a replica that has everything up to `offset` could not continue. Raise Definite if that is not seen."""
     for _ in range(most_bytes // len(FILLER)):
         await connection.ask("SET", key, FILLER)
-        info = topology.parse_info(await connection.ask("INFO", "replication"))
-        if info["repl_backlog_active"] == "0" or int(info["repl_backlog_first_byte_offset"]) > offset + 1:
+        if await _has_dropped(connection, offset):
+            return
+    # From Redis 7, a connected replica holds what it has yet to be sent. Only a later write trims that.
+    deadline = Deadline(REPLICA_WAIT_S)
+    while deadline.left():
+        await asyncio.sleep(POLL_S)
+        await connection.ask("SET", key, "0")
+        if await _has_dropped(connection, offset):
             return
     raise Definite(f"its backlog still has the offset {offset} after {most_bytes // MB} MB of writes")
+
+
+async def _has_dropped(connection: RedisConnection, offset: int) -> bool:
+    info = topology.parse_info(await connection.ask("INFO", "replication"))
+    return info["repl_backlog_active"] == "0" or int(info["repl_backlog_first_byte_offset"]) > offset + 1
