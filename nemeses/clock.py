@@ -48,7 +48,7 @@ class Clock(Fault):
         "rate": Option(1.5, "speed of a drifting clock; 1 is correct", bounds=(0, 1000)),
         "amplitude": Option("1s", "offset of a strobe while it is on", bounds=(-1e9, 1e9), is_time=True),
         "period": Option("400ms", "period of a strobe", bounds=(0.002, 86400), is_time=True),
-        "back_after": Option("0s", "time after which a bump jumps back; 0: when the fault ends", bounds=(0, 86400), is_time=True),
+        "back_after": Option(0.0, "time after which a bump jumps back; 0: when the fault ends", bounds=(0, 86400), is_time=True),
         "real": Option(False, "bump the system clock of an ssh host"),
     }
     long: ClassVar[bool] = True  # random schedules let it last long, so that other faults overlap it

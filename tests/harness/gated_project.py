@@ -56,6 +56,7 @@ HARMLESS = {
 }
 HARMLESS |= {"scheduling", "slow_cpu"}
 UNSUPPORTED = {"delete", "disk_eio", "disk_full", "disk_slow", "io_error", "log_recycling", "membership", "power", "upgrade"}
+UNSUPPORTED |= {"address_change", "compose_down", "host_restart"}  # only a copy has these
 MECHANISMS = {find("faults", name).effect: Mechanism("", "imitated", works=name not in UNSUPPORTED) for name in list_registered("faults")}
 IN_MEMORY = Survey(holds="7 keys", endangered_by={Consequence.ENDS_PROCESS: "its keys are only in memory"})
 SYSTEM_FILE = """port = 2379
