@@ -150,5 +150,10 @@ def _set_up_after_recreation(inputs: LoadInputs, loaded: Running, clients: Clien
         return await probe_route(clients.make_sampling_workers(OpenOnly(inputs.workload.context)))
 
     second_set_up = SecondSetUp(inputs.setup.plan, inputs.running, loaded, inputs.events, inputs.folder, open_client)
-    recreator.after_up = second_set_up.run
+
+    async def after_up() -> None:
+        clients.forget_sessions()  # `up` starts the project's applications anew too
+        await second_set_up.run()
+
+    recreator.after_up = after_up
     inputs.events.listeners.append(second_set_up.on_event)

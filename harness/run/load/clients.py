@@ -43,6 +43,7 @@ class Clients:
         self._plane, self._events, self._get_least_timeout_s = plane, events, get_least_timeout_s
         self._is_blocking = is_blocking(loaded.target.client_class())
         self._is_relayed = False
+        self._generation = 0
         self._is_paused = self.was_paused = False
         self.serving = list(workload.context.nodes)
         self.routes = routes or ClientRoutes(loaded, self.serving)
@@ -51,11 +52,16 @@ class Clients:
         self.leader_routes = LeaderRoutes(loaded.target, workload, self.routes, self.workers, events)
 
     def _make_worker(self, thread: int) -> ClientWorker:
-        session: dict[str, Any] = {}  # outlives the thread's clients
+        sessions: dict[int, dict[str, Any]] = {}  # by generation; each outlives the thread's clients
         node = self.routes.choose_node(thread)
-        return ClientWorker(self._workload, partial(self._open_client, session), node, self._is_blocking, self._note_activity)
+        return ClientWorker(self._workload, partial(self._open_client, sessions), node, self._is_blocking, self._note_activity)
 
-    def _open_client(self, session: dict[str, Any], node: str) -> Any:
+    def forget_sessions(self) -> None:
+        """Let later clients begin without the causal tokens of earlier ones. An emptied ZooKeeper refuses those for ever."""
+        self._generation += 1
+
+    def _open_client(self, sessions: dict[int, dict[str, Any]], node: str) -> Any:
+        session = sessions.setdefault(self._generation, {})
         if self._is_paused:
             raise Definite("not sent: the clients are disconnected while the run waits for the servers")
         access = self.routes.make_access(node)
