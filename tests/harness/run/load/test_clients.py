@@ -28,6 +28,16 @@ def list_nodes(clients):
     return [worker.node for worker in clients.workers]
 
 
+def test_a_forgotten_session_reaches_no_later_client():
+    clients = make_world().clients
+    worker = clients.workers[0]
+    earlier = worker.open_client("n1").session
+    earlier["zxid"] = 7
+    clients.forget_sessions()
+    assert (worker.open_client("n1").session, earlier) == ({}, {"zxid": 7})
+    assert worker.open_client("n1").session is worker.open_client("n2").session
+
+
 def test_each_thread_keeps_its_own_session_and_gets_the_longer_timeout():
     first, second, *_ = make_world(least_timeout_s=15.0).clients.workers
     assert first.open_client("n1").session is first.open_client("n2").session is not second.open_client("n1").session
