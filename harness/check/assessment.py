@@ -192,6 +192,7 @@ def _combine_parts(folder: Path, rows: Sequence[AssessedRow], parts: Mapping[str
     fixes = {(row.service, fix.says, fix.action): fix for row in rows if row.valid is False for fix in parts[row.part].fixes}
     results.fixes = list(fixes.values())
     results.left_down = _unite(own.left_down for own in played)
+    results.stays_down = any(own.stays_down for own in played)
     results.cures = _unite(own.cures for own in played)
     results.standing_risks = list({risk.action: risk for own in reversed(played) for risk in own.standing_risks}.values())
     results.checkers = _combine_checkers(played)

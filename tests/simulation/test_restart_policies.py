@@ -23,6 +23,7 @@ def test_without_any_policy_the_server_stays_down_and_passes(tmp_path):
     for failure in ("primary-kill", "reboot", "power-cut"):
         row = assessment.rows[failure]
         assert (row.stays_down, row.left_down, [cure.action for cure in row.cures]) == (True, [SERVER], [CURE])
+    assert (assessment.results.stays_down, assessment.results.left_down) == (True, [SERVER])
     assert assessment.rows["primary-stop"].left_down == []  # whoever stops it also starts it
     assert "primary-crash (the server has no Docker restart policy)" in " ".join(assessment.printed.split())
     assert "by Splitbrain" in assessment.printed
