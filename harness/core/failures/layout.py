@@ -53,6 +53,10 @@ class Layout(NamedTuple):
             return "no automatic failover was found"
         return ""
 
+    def select_primary(self) -> str:
+        """Return the node selector for a failure of the primary. Without replicas, any one node may stand in."""
+        return "primary" if self.has_replicas else "primary-or-one"
+
     def name_primary(self) -> str:
         """Return the words for the node that a failure of the primary hits."""
         if self.data_nodes == 1:

@@ -9,8 +9,7 @@ from splitbrain.harness.core.failures.steps import RESTART_S
 
 def move_primary(layout: Layout) -> Step:
     """Return the step that restarts the primary at another address. It is quick, like a deployment, so no takeover is awaited."""
-    usual_target = "primary" if layout.has_replicas else "primary-or-one"
-    return {"fault": "address_change", "target": layout.addressing.only_movable or usual_target, "for": RESTART_S}
+    return {"fault": "address_change", "target": layout.addressing.only_movable or layout.select_primary(), "for": RESTART_S}
 
 
 def explain_no_move(layout: Layout) -> str:

@@ -22,16 +22,12 @@ def step_clock(layout: Layout) -> Step:
         offset_s, ahead_s = LONE_STEP_S, MIN_AHEAD_S
     else:
         offset_s, ahead_s = layout.failover_s + STEP_MARGIN_S, max(MIN_AHEAD_S, AHEAD_T * layout.failover_s)
-    return {"fault": "clock", "target": _select_primary(layout), "offset": offset_s, "back_after": ahead_s, "for": ahead_s + offset_s}
+    return {"fault": "clock", "target": layout.select_primary(), "offset": offset_s, "back_after": ahead_s, "for": ahead_s + offset_s}
 
 
 def fill_disk(layout: Layout) -> Step:
     """Return the step in which the primary runs out of disk space. If another node can take over, it gets the time to."""
-    step = {"fault": "disk_full", "target": _select_primary(layout), "left_bytes": 0, "until_met": True}
+    step = {"fault": "disk_full", "target": layout.select_primary(), "left_bytes": 0, "until_met": True}
     if layout.explain_no_takeover() or not layout.primaries:
         return {**step, "for": FULL_S}
     return {**step, "for": layout.failover_s + MEETING_S, "until": "primary-changed", "linger": AFTER_TAKEOVER}
-
-
-def _select_primary(layout: Layout) -> str:
-    return "primary" if layout.has_replicas else "primary-or-one"

@@ -8,7 +8,7 @@ from splitbrain.harness.core.failures.layout import Layout
 
 def crash_primary(layout: Layout) -> list[Step]:
     """Return the step that kills the primary's process. It has no `for`, since Docker decides when the primary returns."""
-    return [{"fault": "process_crash", "target": "primary" if layout.has_replicas else "primary-or-one"}]
+    return [{"fault": "process_crash", "target": layout.select_primary()}]
 
 
 def explain_no_policy(layout: Layout) -> str:

@@ -15,7 +15,7 @@ AFTER_TAKEOVER = "5s or served"
 
 def hit_primary(layout: Layout, least_s: float, fault: str, **options: object) -> Step:
     """Return the step that keeps the primary away until another node has had the time to take over. If none can, it lasts `least_s`."""
-    step = {"fault": fault, **options, "target": "primary" if layout.has_replicas else "primary-or-one"}
+    step = {"fault": fault, **options, "target": layout.select_primary()}
     if layout.explain_no_takeover():
         return {**step, "for": least_s}
     if not layout.primaries:
