@@ -37,9 +37,8 @@ def rule_on_ends(ends: Sequence[ProcessEnd], scene: CrashScene) -> Iterator[tupl
     """Yield each end with its ruling."""
     if not ends:
         return
-    removals = [
-        fault for fault in scene.faults if fault.impact.disk == "removed" and fault.kind != "compose_down"
-    ]  # no node leaves in that
+    # `compose_down` removes disks too, but its nodes do not leave the cluster.
+    removals = [fault for fault in scene.faults if fault.impact.disk == "removed" and fault.kind != "compose_down"]
     orderly = {str(fault.invoked): Ruling.LEAVING for fault in removals}
     orderly |= {str(fault.invoked): Ruling.STOPPING for fault in scene.faults if fault.impact.runs_command}
     for end, tokens in _pair_with_allowances(ends, scene.events):

@@ -19,7 +19,7 @@ class Layout(NamedTuple):
     controller  the container that chooses the primaries, if it is none itself
     addressing  whether the primary can get another address
     no_recycling  why its primary cannot be made to drop the log that an absent replica needs, or ""
-    coordination  all containers that do so, and its failover manager
+    coordination  all containers that choose the primary, and the failover manager
     may_wait_long  nobody depends on the system, so its primary may stay away for as long as its manager's timers need
     max_outage_s  the user's limit on downtime, or 0
     """
