@@ -226,7 +226,7 @@ class Postgres(SqlDatabase):
         return None if behind is not None and behind <= 0 else f"{behind} bytes behind the primary"
 
     def full_disk_actions(self) -> FullDiskActions:
-        """Return the switch to a new WAL segment."""
+        """Return large WAL records."""
         return FullDiskActions(full_disk.use_up_segment)
 
     async def read_clock(self, access: Access) -> float | None:
