@@ -134,6 +134,7 @@ nav:
       - reference/patterns.md
       - reference/python-api.md
       - reference/stability.md
+      - reference/release-notes.md
   - Evidence:
       - evidence/bugs.md
       - evidence/correctness.md
