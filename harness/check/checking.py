@@ -293,6 +293,8 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
         if overrides := _get_event_fields(context, "overrides"):
             results.tested["overrides"] = overrides["settings"]
             results.tested |= {"own": overrides["own"]} if overrides.get("own") else {}
+        if assumed := _get_event_fields(context, "client-assumptions").get("settings"):
+            results.tested["assumes"] = [str(setting) for setting in assumed]
         if chosen := request.consistency or plan.consistency:
             results.tested["consistency"] = chosen
         fault_phase_s = sum(phase.end - phase.start for phase in context.phases if phase.name == "fault") / 1e9

@@ -35,6 +35,7 @@ class Option(NamedTuple):
     is_load  it changes the test's load, not the system, so changing it cannot show that a bug is fixed
     bounds   the lowest and the highest allowed number
     is_time  a fault's option is written like "500ms" or "2T", and the fault gets it in seconds
+    follows_project  a new plan on a Compose project leaves a target's option as "", for what an application gets from the servers
     """
 
     default: Any
@@ -45,6 +46,7 @@ class Option(NamedTuple):
     is_load: bool = False
     bounds: tuple[float, float] | None = None
     is_time: bool = False
+    follows_project: bool = False
 
     @property
     def value_type(self) -> type:
@@ -53,6 +55,8 @@ class Option(NamedTuple):
 
     def read(self, name: str, value: Any) -> Any:
         """Convert a text or TOML value to the option's type. Raise UsageError, saying what is allowed, if it is invalid."""
+        if self.follows_project and value == "":
+            return value
         try:
             converted = _convert(self.value_type, value)
         except (TypeError, ValueError):

@@ -76,6 +76,7 @@ OUTAGE_LABEL = "outage"
 TABLE_LABEL = "fault costs"  # it is not printed: the table has a heading of its own
 TABLE_INDENT = "  "
 ALERT_LABELS = ("cut short", "two primaries", "not exercised", "final wait", "warning", "left broken", "left behind", "your data")
+ASSUMES_LABEL = "assumes"
 COPY_LABEL = "test a copy"
 COMMAND_LABELS = (COPY_LABEL, "replay", "run again", "try again", STEPS_LABEL, "try the fix", "full evidence", "crashed data", "details")
 UNWRAPPED_LABELS = (*ALERT_LABELS, *COMMAND_LABELS, "pattern", "to accept", "path")  # they are, or may have, something to copy
@@ -121,7 +122,7 @@ def collect_parts(results: Results, writers: Iterable[Callable[[Results], Iterab
         parts = parts or [_build_fallback_verdict(results)]
     parts.append(("warning", "; ".join([*results.warnings, *results.incomplete, *failures])))
     # What completes the headline comes first, and the advice last, next to the commands.
-    places = {results.label: -3, DETAIL_LABEL: -2, REST_LABEL: -2, OUTAGE_LABEL: -1, "fix": 1, NEXT_STEP_LABEL: 1}
+    places = {results.label: -3, DETAIL_LABEL: -2, REST_LABEL: -2, ASSUMES_LABEL: -1, OUTAGE_LABEL: -1, "fix": 1, NEXT_STEP_LABEL: 1}
     parts.sort(key=lambda part: places.get(part[0], 0))
     if parts[0][0] == results.label and (subject := results.tested.get("subject")):  # a project may have other systems too
         parts[0] = (results.label, f"{subject}: {parts[0][1]}")
@@ -181,9 +182,16 @@ def describe_briefly(results: Results) -> str:
 
 def _describe_run(results: Results) -> Iterator[Part]:
     """Yield the parts that a run's summary has regardless of its verdict. Parts with an empty text are dropped later."""
+    yield ASSUMES_LABEL, describe_assumptions(results.tested.get("assumes", ()))
     yield "scope", _describe_url_scope(results)
     yield from describe_alerts(results)
     yield "commands", "; ".join(condense_commands(results.coverage.get("commands") or ()))
+
+
+def describe_assumptions(settings: Iterable[str]) -> str:
+    """Return the clients for which a verdict holds, or "" if it holds for any."""
+    listed = " and ".join(dict.fromkeys(settings))
+    return f"clients that use {listed}" if listed else ""
 
 
 def describe_early_end(results: Results) -> str:

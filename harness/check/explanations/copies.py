@@ -69,7 +69,7 @@ def _format_copy_command(plan: Plan, origin: Mapping[str, Any]) -> str:
     for option, value in options.items():
         words += [option, value] if value else []
     for name, value in plan.target_options.items():
-        if name != "sql":  # each run draws its own
+        if name != "sql" and value != "":  # each run draws its own SQL, and asks the servers for what is left open
             words += ["-o", f"{name}={str(value).lower() if isinstance(value, bool) else value}"]
     return shlex.join(words)
 

@@ -562,6 +562,13 @@ class Target:
         """Return warnings for the verdict on how the owner's data is less safe than the run's. Called after `set_up`."""
         return ()
 
+    def list_assumptions(self) -> Sequence[str]:
+        """Return the safe settings of the run's clients that an application's driver may lack, such as `acks=all`.
+
+        The verdict on an attached system names them beside its headline. Called after `read_settings`.
+        """
+        return ()
+
     def list_overrides(self) -> Sequence[str]:
         """Return the settings of an attached system that the run's sessions replace, each as `name=value`. Called after `read_settings`."""
         return ()

@@ -18,8 +18,10 @@ from splitbrain.harness.report.assessment.rows import (
     explain_unpromised_loss,
     find_checker_fact,
     get_assessed,
+    list_played,
     waits_for_node,
 )
+from splitbrain.harness.report.summary import describe_assumptions
 from splitbrain.harness.report.violations import has_lost_only_unacknowledged
 from splitbrain.harness.store.accepted_rows import LOST_WRITE, OUTAGE_TYPES
 from splitbrain.harness.store.assessed_rows import AssessedRow
@@ -59,7 +61,14 @@ def write_headline(results: Results) -> str:
 
 def _describe_service_outcome(results: Results, service: AssessedService) -> str:
     outcome = f"{describe_service(service)} {_describe_outcome(results, service)}{_describe_unpromised(results, service)}"
-    return "; ".join([outcome, *_list_costs(results, service)])
+    return "; ".join([outcome, *_list_costs(results, service), *_list_assumptions(results, service)])
+
+
+def _list_assumptions(results: Results, service: AssessedService) -> list[str]:
+    """Return the clause on the clients for which the service's verdict holds; none if it holds for any."""
+    parts = [results.parts[row.part] for row in list_played(results) if row.service == service.name]
+    clients = describe_assumptions(setting for part in parts for setting in part.tested.get("assumes", ()))
+    return [f"this assumes {clients}"] if clients else []
 
 
 def _list_costs(results: Results, service: AssessedService) -> Iterator[str]:

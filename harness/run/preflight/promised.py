@@ -22,10 +22,12 @@ async def update_promise(setup: Setup, access: Access, emit: Callable[[str, Mapp
     """Let the target read its settings from a node that is ready, and return the set-up with the corrected promise.
 
     Emit `waived` if the user's options give up a guarantee that the workload relies on, `overwrites` if the promise says so, `sql` if
-    the run has varied SQL, and `overrides` for an attached system. A UsageError of the target is passed on.
+    the run has varied SQL, and `overrides` and `client-assumptions` for an attached system. A UsageError of the target is passed on.
     """
     target = setup.load_target
-    given = target.opt
+    # `set_up` may have filled in such options already.
+    left_open = {name: value for name, value in setup.plan.target_options.items() if value == ""}
+    given = {**target.opt, **left_open}
     if isinstance(target, HasVariedSql) and (catalog := await target.prepare_sql(access)) is not None:
         emit(SQL, msgspec.to_builtins(catalog))
         access = access._replace(options=target.opt)  # without the variants that the server lacks
@@ -34,6 +36,8 @@ async def update_promise(setup: Setup, access: Access, emit: Callable[[str, Mapp
         # An option that the user left open, and that the target has now filled in, has the system's own value.
         own = [f"{name}={value}" for name, value in target.opt.items() if given.get(name) in ("", None) and value != given.get(name)]
         emit("overrides", {"settings": list(target.list_overrides()), "own": own})
+        if assumed := list(target.list_assumptions()):
+            emit("client-assumptions", {"settings": assumed})
     model = setup.get_promised_model()
     if model != setup.plan.promised:
         emit("promised", {"model": model})

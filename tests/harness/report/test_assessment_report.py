@@ -256,3 +256,16 @@ def test_a_risk_that_no_row_provokes_is_said_once(tmp_path):
     results = finish(assessment)
     assert (results.valid, len(results.standing_risks)) == (True, 1)
     assert make_report(results).format_run().count("Set noeviction") == 1
+
+
+def test_the_headline_names_what_the_verdict_assumes_of_clients(tmp_path):
+    assessment = SimulatedAssessment(tmp_path)
+    for failure in ("replica-restart", "power-cut"):
+        assessment.play(failure, run=simulate_failure(failure).emit(1, "client-assumptions", settings=["acks=all"]))
+    results = finish(assessment)
+    report = make_report(results)
+    assert report.describe_headline().count("acks=all") == 1
+    assert "acks=all" in report.render_page().partition("</h1>")[0].rpartition("<h1>")[2]
+    for part in results.parts.values():
+        assert part.tested["assumes"] == ["acks=all"]
+        assert "acks=all" in dict(make_report(part).list_parts())["assumes"]
