@@ -20,6 +20,7 @@ from splitbrain.harness.cli.option_groups import (
 )
 from splitbrain.harness.cli.repeated_options import RepeatWarningCommand
 from splitbrain.harness.cli.shared_options import (
+    OUTPUT,
     PODS,
     AgentImage,
     AgentNamespace,
@@ -57,7 +58,7 @@ def look_(
     ] = "",
     urls: Urls = None,
     option: TargetOptions = [],
-    time_limit: Annotated[float | None, seconds("Duration of the fault phase in the suggested commands.")] = None,
+    time_limit: Annotated[float | None, seconds("Suggest runs of this duration instead of the assessment.")] = None,
     write: Annotated[str, value("FILE", "Draft scenarios for an application (FILE.toml), or a target (FILE.py).")] = "",
     openapi: Annotated[str, value("PATH", "For --write: the OpenAPI document, as a path of the application or a JSON file.")] = "",
     limits: LimitOptions,
@@ -65,11 +66,12 @@ def look_(
     selection: ContainerOptions,
     pods: NamespaceOptions,
     ssh: SshOptions,
+    details: Annotated[bool, flag("--details", "Also list the workloads, episodes and faults that suit each system.", OUTPUT)] = False,
     json: Json = False,
 ) -> int:
-    """Detect what runs in containers, pods, SSH hosts or at a URL.
+    """Show what a run would test, and the command for it.
 
-    Shows the databases, the role of each node, the faults that can be injected, and the command that tests them. For an application it
+    Detects the databases in containers, in pods, on SSH hosts or at a URL, and the role of each node. For an application it
     shows the services and what talks to what. Changes nothing; HTTP services get a few GET requests.
 
     Examples:
@@ -98,7 +100,7 @@ def look_(
         plan.time_limit, plan.round_limit = SUGGESTED_TIME_LIMIT_S, defaults.ROUND_LIMIT
     check_limits(plan.limits)
     settle_project_files(plan, "look")
-    return look_command(plan, json, write, openapi)
+    return look_command(plan, json, write, openapi, details)
 
 
 @app.command(cls=RepeatWarningCommand)

@@ -13,18 +13,18 @@ from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any
 
-from splitbrain.harness.cli.run_modes import ALL, COMMON_OPTIONS, MODES, select_parameters
+from splitbrain.harness.cli.run_modes import ALL, MODES, OVERVIEW_OPTIONS, select_parameters
 
 EXAMPLES_HEADING = "Examples:"
 MIN_WIDTH, MAX_WIDTH = 50, 100
 MAX_NAME_WIDTH = 26  # a longer name gets a line of its own
 COMMAND_GROUPS = {
-    "Common commands": ("demo", "run", "check", "open", "explain", "list", "show"),
-    "Work with a running cluster": ("look", "fault", "diff", "heal"),
+    "Common commands": ("run", "look", "open", "show", "doctor", "demo"),
+    "Work with a running cluster": ("fault", "diff", "heal"),
     "Find and minimize bugs": ("search", "shrink", "maelstrom"),
+    "Results and histories": ("check", "explain", "list", "serve", "convert", "schema"),
     "Experiments": ("matrix", "pacelc", "track", "spec"),
-    "Results and histories": ("serve", "convert", "schema"),
-    "Setup": ("doctor", "prepare", "client-check"),
+    "Setup": ("prepare", "client-check"),
 }
 Sections = dict[str, list[tuple[str, str]]]  # heading -> (name, description) of each row
 
@@ -37,7 +37,7 @@ def format_help(command: Any, context: Any) -> str:
 
 
 def format_run_help(command: Any, context: Any, mode: str) -> str:
-    """Return the help page of one mode of `run`, or of all. For any other word, return an overview that fits on one screen."""
+    """Return the help page of one mode of `run`, or of all. For any other word, return an overview that opens with the assessment."""
     usage, path = _format_usage(command, context), context.command_path
     if mode == ALL:
         return format_help(command, context)
@@ -46,9 +46,10 @@ def format_run_help(command: Any, context: Any, mode: str) -> str:
         shown = SimpleNamespace(params=select_parameters(mode, command.params))
         paragraphs = [MODES[mode].summary, MODES[mode].details, f"{EXAMPLES_HEADING}{examples}"]
         return _format_page(_format_usage(shown, context), "\n\n".join(filter(None, paragraphs)), [_group_parameters(shown)])
-    common = [(_format_name(each), _describe_parameter(each)) for each in command.params if each.name in ("target", *COMMON_OPTIONS)]
+    rows = {each.name: (_format_name(each), _describe_parameter(each)) for each in command.params}
+    options = {heading: [rows[name] for name in names] for heading, names in OVERVIEW_OPTIONS.items()}
     modes = [*((name, each.summary) for name, each in MODES.items()), (ALL, "Every option.")]
-    return _format_page(usage, command.help, [{"Common options": common}, {f"More options, with `{path} --help MODE`": modes}])
+    return _format_page(usage, command.help, [options, {f"Other uses and options, with `{path} --help MODE`": modes}])
 
 
 def _format_page(usage: str, docstring: str, tables: Sequence[Sections], ending: str = "") -> str:

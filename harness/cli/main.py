@@ -37,15 +37,18 @@ def _print_version(wanted: bool) -> None:
 def splitbrain(
     version: Annotated[bool, typer.Option("--version", help="Print the version.", is_eager=True, callback=_print_version)] = False,
 ) -> None:
-    """Test whether a distributed system keeps its consistency guarantees under network partitions, crashes and other faults.
+    """Find out what a crash, a partition or a power cut costs your system.
+
+    Type `splitbrain run` beside your Compose file. It starts a disposable copy, and plays one failure after another. A table then shows
+    for each how long writes were down and how many were lost, and what to change. Your own containers and data are not touched.
 
     Exit codes: 0 valid, 1 invalid, 2 unknown, 130 interrupted, 254 usage or setup error, 255 internal error.
 
     Examples:
-        splitbrain demo                            # see a bug being found
-        splitbrain run etcd --nemesis partition    # test a supported system
-        splitbrain run compose.yaml                # test a copy of your project
-        splitbrain check history.edn               # check a recorded history
+        splitbrain run                     # assess the project in this folder
+        splitbrain run --max-outage 30s    # also fail if writes stop for longer
+        splitbrain open                    # read the last run's report
+        splitbrain demo                    # without Docker: see a bug being found
     """
 
 

@@ -86,7 +86,7 @@ RunTarget = Annotated[
 ]
 Nemesis = Annotated[
     list[str],
-    value("FAULTS", "Single failures (assess), episodes (default, or default,-power), or random faults (partition,kill)."),
+    value("FAULTS", "Rows of the assessment (assess, or assess,reboot), combined faults (default), or random ones (partition,kill)."),
 ]
 Schedule = Annotated[
     str,
@@ -98,16 +98,18 @@ TIME_LIMIT_HELP = (
     f"Duration of the faults (default: {defaults.TIME_LIMIT:g}; episodes: up to {defaults.ROUND_LIMIT:g}; applications: no limit). "
     "Omits the assessment."
 )
-RUN_HELP = """Test a system under faults and check its consistency.
+RUN_HELP = """Test what each failure costs a system, and how to fix it.
+
+Beside a Compose file, plain `run` plays an assessment on a disposable copy: a stop, a kill, a partition, a full disk, a power cut and
+other failures, one at a time. It prints a table with the downtime and the lost writes of each, and writes the fixes to fix.yaml.
 
 Exit codes: 0 valid, 1 invalid, 2 unknown.
 
 Examples:
-    splitbrain run                                     # a copy of compose.yaml
-    splitbrain run --compose shop -- pytest tests/e2e  # an application
-    splitbrain run postgresql://app@db.example/shop    # a server, by URL
-    splitbrain run etcd --nemesis partition            # start a cluster
-    splitbrain run store/latest                        # repeat the last run
+    splitbrain run                                 # a copy of compose.yaml
+    splitbrain run --max-outage 30s --max-loss 1s  # with your objectives
+    splitbrain run --nemesis assess,power-cut      # only this failure
+    splitbrain run --compose shop                  # the running project shop
 """
 
 

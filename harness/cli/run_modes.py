@@ -1,4 +1,4 @@
-"""The modes of `splitbrain run`, each with its examples and options, for `run --help MODE`. Plain `--help` has only the common options."""
+"""The modes of `splitbrain run`, each with its examples and options, for `run --help MODE`. Plain `--help` has only the usual options."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ from typing import Any, NamedTuple
 from splitbrain.harness.cli.shared_options import COPY, PODS, RECORDING, SSH
 from splitbrain.harness.core.failures import list_failure_names
 
-COMMON_OPTIONS = ("workload", "nemesis", "schedule", "time_limit", "compose", "details")
+OVERVIEW_OPTIONS = {  # heading -> the parameters that plain `--help` has under it
+    "Usual options": ("compose", "via", "max_outage", "max_loss", "accept", "nemesis"),
+    "Other tests": ("target", "schedule", "time_limit", "workload"),
+}
 ALL = "all"
 _ATTACHED = {"service", "label", "keep_data", "client", "isolation_table", "yes"}
 _STARTED = {"nodes", "cluster", "keep"}

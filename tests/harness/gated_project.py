@@ -12,8 +12,9 @@ from unittest.mock import AsyncMock
 import tomli_w
 
 from splitbrain import Consequence, Container, Node, Outcome, Survey, View
-from splitbrain.harness.cli.commands import look_command, shrink_command
+from splitbrain.harness.cli.commands import shrink_command
 from splitbrain.harness.cli.commands.run_command import prepare_run
+from splitbrain.harness.cli.diagnostics import system_lines
 from splitbrain.harness.cli.diagnostics.manual_fault import ManualFault
 from splitbrain.harness.cli.diagnostics.view import FaultView
 from splitbrain.harness.core import fault_gate
@@ -155,7 +156,7 @@ def imitate_project(tmp_path, monkeypatch):
     # Register the new fault, as its package would.
     classes["novel"] = with_defaults(Novel, FaultDefaults)
     monkeypatch.setattr(fault_gate, "list_registered", lambda kind: FAULTS)
-    for module in (fault_gate, driver_module, look_command):
+    for module in (fault_gate, driver_module, system_lines):
         monkeypatch.setattr(module, "load_fault_class", classes.__getitem__)
     monkeypatch.setattr("splitbrain.harness.run.planning.setup.is_registered", lambda kind, name: name in classes)
     for module in ("run.setup", "run.preparation.survey"):

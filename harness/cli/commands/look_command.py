@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import shlex
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from copy import deepcopy
 from functools import partial
 from pathlib import Path
@@ -18,43 +18,40 @@ from splitbrain.harness.cli.commands.url_commands import look_at_urls
 from splitbrain.harness.cli.diagnostics.draft import write_draft, write_new_file
 from splitbrain.harness.cli.diagnostics.probing import probe_possible_faults
 from splitbrain.harness.cli.diagnostics.starting_file import format_starting_file
+from splitbrain.harness.cli.diagnostics.system_lines import format_system_lines
 from splitbrain.harness.cli.system_files import check_origin
 from splitbrain.harness.clusters.ssh.hosts import parse_hosts
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import SetupError, UsageError
-from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.fault import load_fault_class
-from splitbrain.harness.core.protocols.isolation import ISOLATION_TABLE_NOTE, MeasuresIsolation
 from splitbrain.harness.core.system_files import has_toml_suffix
-from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.run.preparation.application import Api, format_application, read_openapi_option
-from splitbrain.harness.run.preparation.consent import SYSTEM_FILE_HINT, describe_omitted
+from splitbrain.harness.run.preparation.consent import SYSTEM_FILE_HINT
 from splitbrain.harness.run.preparation.facts import PROJECT_HINT, Facts, inspect_selection, open_system
-from splitbrain.harness.run.preparation.preview import add_preview, describe_preview
+from splitbrain.harness.run.preparation.preview import add_preview
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import (
+    format_assessment_command,
     format_draft_command,
-    format_risky_command,
+    format_named_assessment_command,
     format_run_command,
     list_project_options,
     narrow_selection,
 )
 from splitbrain.harness.run.preparation.selection import explain_no_system, find_main_unknown_cluster
-from splitbrain.harness.run.preparation.subject import describe_absent_members
 from splitbrain.harness.run.preparation.survey import (
     ProjectReport,
     SystemReport,
-    can_name_in_nemesis,
     probe_project,
 )
 from splitbrain.harness.store.plan import Plan, check_attach, locate_compose_files
 
 
-def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "") -> int:
+def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "", details: bool = False) -> int:
     """Print the detected systems. Return 0 if one of them can be tested or there is only an application, otherwise 254.
 
     With `draft_to`, write scenarios (FILE.toml) or a target template to that file instead. `openapi` is the option --openapi.
+    `details` adds the workloads, episodes and faults of other tests than the suggested one.
     """
     wants_scenarios = draft_to.lower().endswith(".toml")
     if openapi and not wants_scenarios:
@@ -100,10 +97,10 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "", openapi: str = "
         write_draft(Path(draft_to), detection.unknown)
         print(f"wrote a target template to {draft_to}; fill in the parts marked with ..., then run: splitbrain show {draft_to}")
         return 0
-    return _show_project(request, facts, as_json)
+    return _show_project(request, facts, as_json, details)
 
 
-def _show_project(request: Request, facts: Facts, as_json: bool) -> int:
+def _show_project(request: Request, facts: Facts, as_json: bool, details: bool) -> int:
     plan, detection = request.plan, deepcopy(facts.project)
     detection.unknown, detection.containers = [], {}  # they have secrets
     _add_application_commands(plan, detection)
@@ -115,15 +112,19 @@ def _show_project(request: Request, facts: Facts, as_json: bool) -> int:
         if facts.database.stated_failover_s is not None:  # the commands must not override it with the database's
             plan = msgspec.structs.replace(plan, target_options={"T": facts.database.stated_failover_s, **plan.target_options})
     for system in detection.systems:
-        _add_system_commands(narrow_selection(plan, system, detection), system)
+        _add_system_commands(msgspec.structs.replace(request, plan=plan), system, detection)
     if plan.namespace:
         detection.not_tried = f"that takes an agent pod: {shlex.join(['splitbrain', 'doctor', *list_project_options(plan)])}"
-    elif detection.systems and not plan.ssh:
+    elif detection.systems and not plan.ssh and (details or as_json):
         probe_possible_faults(detection, facts.located.copy)
     if as_json:
         sys.stdout.buffer.write(msgspec.json.encode(detection) + b"\n")
     else:
-        _print_systems(detection, _format_host_lines if plan.ssh else partial(_format_project_lines, plan))
+        format_lines = partial(format_system_lines, msgspec.structs.replace(request, plan=plan), details=details)
+        _print_systems(detection, _format_host_lines if plan.ssh else format_lines)
+        if not plan.ssh:
+            for line in _format_further_tests(request, detection, details):
+                print(escape_line(line))
         if not plan.target and not plan.ssh:
             for line in _format_unknown_services(plan, facts.project):
                 print(escape_line(line), flush=True)
@@ -168,12 +169,26 @@ def _format_unknown_services(plan: Plan, project: ProjectReport) -> Iterator[str
         yield from format_starting_file(members, list_project_options(plan))
 
 
-def _add_system_commands(plan: Plan, system: SystemReport) -> None:
+def _add_system_commands(request: Request, system: SystemReport, project: ProjectReport) -> None:
     """Fill in the commands that test the system: directly, and through each port of each entry point."""
-    system.command = format_fault_command(plan) if plan.ssh else format_run_command(plan, system)
+    plan = narrow_selection(request.plan, system, project)
+
+    def format_command(via: str) -> str:
+        routed = msgspec.structs.replace(plan, via=via)
+        if not request.implies_assessment:
+            return format_run_command(routed, system)
+        if len(project.systems) == 1 and _needs_no_target(plan, project):
+            return format_assessment_command(routed, [system])
+        return format_named_assessment_command(routed, system)
+
+    system.command = format_fault_command(plan) if plan.ssh else format_command(plan.via)
     for entry in system.entry_points:
-        plans = [msgspec.structs.replace(plan, via=f"{entry.service}:{port}") for port in entry.ports]
-        entry.commands = [format_run_command(each, system) for each in plans]
+        entry.commands = [format_command(f"{entry.service}:{port}") for port in entry.ports]
+
+
+def _needs_no_target(plan: Plan, project: ProjectReport) -> bool:
+    """Return whether a run without a target would test the systems that were found."""
+    return not plan.target and find_main_unknown_cluster(project) is None
 
 
 def _write_scenarios(plan: Plan, path: Path, api: Api | None, file: str) -> None:
@@ -244,9 +259,19 @@ def _print_systems(detection: ProjectReport, format_lines: Callable[[SystemRepor
         print(escape_line(f"warning: {text}"))
     if detection.not_allowed:
         print(escape_line(f"note: {detection.not_allowed}"))
-    if application and application.faults_command:
-        print("random faults spare the application's services unless --service names them. Such a run still checks only the database:")
-        print(escape_line(f"    {application.faults_command}"))
+
+
+def _format_further_tests(request: Request, detection: ProjectReport, details: bool) -> Iterator[str]:
+    """Yield the lines about tests that concern the whole project."""
+    plan, application = request.plan, detection.application
+    if request.implies_assessment and plan.compose_files and len(detection.systems) > 1 and _needs_no_target(plan, detection):
+        yield from ("To assess all of these systems in one run:", "", f"  {format_assessment_command(plan, detection.systems)}", "")
+    if not details:
+        if any(not system.wrong for system in detection.systems):
+            yield "With --details, `look` also lists the workloads, episodes and faults for other tests."
+    elif application and application.faults_command:
+        yield "random faults spare the application's services unless --service names them. Such a run still checks only the database:"
+        yield f"    {application.faults_command}"
 
 
 def _format_application_advice(detection: ProjectReport) -> Iterator[str]:
@@ -267,68 +292,3 @@ def _format_host_lines(system: SystemReport, detection: ProjectReport) -> Iterat
     yield "`splitbrain run` cannot attach to it: on ssh hosts, a run starts its own servers"
     if system.command:
         yield f"you can still inject network faults between the hosts:\n\n  {system.command}"
-
-
-def _select_offered(plan: Plan, kinds: Iterable[str]) -> list[str]:
-    """Return those of the faults that a user could name for the plan's containers or pods."""
-    return [kind for kind in kinds if can_name_in_nemesis(kind) and (plan.namespace or kind != "delete")]
-
-
-def _omit_damaging_faults(kinds: Iterable[str]) -> list[str]:
-    """Return the faults that do not damage files on purpose. Nobody should paste a command that does that to existing data."""
-    return [kind for kind in kinds if Consequence.DAMAGES_FILES not in load_fault_class(kind).consequences]
-
-
-def _format_project_lines(plan: Plan, system: SystemReport, detection: ProjectReport) -> Iterator[str]:
-    if system.wrong:
-        yield f"cannot start a run: {system.wrong}"
-        yield f"hint: {system.way_out}"
-        return
-    plan = narrow_selection(plan, system, detection)
-    if system.absent_members:
-        yield escape_line(f"warning: {describe_absent_members(system)}")
-    yield f"workloads: {', '.join(system.workloads)}"
-    if issubclass(load_target_class(system.target), MeasuresIsolation):
-        yield ISOLATION_TABLE_NOTE
-    if system.failover_s is not None:
-        is_assumed = any("-o T=" in text for text in system.hidden)
-        yield f"failover time: about {system.failover_s:g} s{'' if is_assumed else ', according to its settings'}"
-    if system.decision is not None:
-        yield from map(escape_line, describe_preview(system.decision))
-    if system.schedule:
-        yield f"a shorter test that suits this system: --schedule {system.schedule}"
-    elif system.faults:
-        yield f"a shorter test that suits this system: --nemesis {','.join(system.faults)}"
-    if system.not_default:
-        yield escape_line(describe_omitted(system))
-    if detection.not_tried:
-        yield f"other faults were not probed: {detection.not_tried}"
-    elif harmless := [
-        kind for kind in detection.possible if kind not in {*system.losing, *system.avoided, *system.faults, *system.unpromised}
-    ]:
-        yield f"also available with --nemesis: {', '.join(harmless)}"
-    if plan.compose_files:
-        yield "each run starts a fresh copy and removes it, so no fault is left out to protect data"
-    else:
-        yield from map(escape_line, system.describe_writes(lists_statements=False))
-    yield from (escape_line(f"warning: {text}") for text in (*system.warnings, *system.on_restart))
-    if system.avoided:
-        yield (
-            f"{', '.join(_select_offered(plan, system.avoided))} are injected only if named in --nemesis: {system.avoided['kill']}\n    "
-            f"{format_risky_command(plan, system, ['kill'])}"
-        )
-    if losing := _select_offered(plan, system.losing):
-        intro = f"it holds {system.holds}. These faults could destroy some of it" if system.holds else "These faults could destroy data"
-        yield f"{intro}, so they are injected only if named in --nemesis:"
-        by_reason: dict[str, list[str]] = {}
-        for kind in losing:
-            by_reason.setdefault(system.losing[kind], []).append(kind)
-        for why, kinds in by_reason.items():
-            yield f"  {', '.join(kinds)}: {why}"
-            if offered := _omit_damaging_faults(kinds):
-                yield f"    {format_risky_command(plan, system, offered)}"
-    yield f"\n  {system.command}"
-    for entry in system.entry_points:
-        choice = "; choose the port that accepts writes" if len(entry.ports) > 1 else ""
-        yield f"\nto send the load through the entry point {entry.service}, as an application would{choice}:\n"
-        yield from (f"  {command}" for command in entry.commands)

@@ -219,7 +219,7 @@ class Survey(NamedTuple):
     trouble     why the system is already broken before any fault; "" if it works
     workload    the workload that suits its configuration; "" for the target's first
     faults      suitable kinds of faults; if it omits partition, pause or kill, so does the default on a running system
-    schedule    the most effective schedule of such faults, which `look` suggests as a short test; "" if there is none
+    schedule    the most effective schedule of such faults, which `look --details` suggests as a short test; "" if there is none
     warnings    one sentence for each limit that a run may reach (memory, quotas)
     unsafe      why a run's own writes would harm existing data or its replication; if set, no run begins
     way_out     the hint for `unsafe` or `trouble`; "" for the general one

@@ -56,10 +56,7 @@ def refuse_row_options(request: Request) -> None:
 
 def may_assess(request: Request) -> bool:
     """Return whether the user has asked for an assessment, or has left all about the faults on some containers open."""
-    if defaults.ASSESS in request.plan.nemesis:
-        return True
-    is_in_docker = request.has_containers and not request.plan.namespace
-    return is_in_docker and all(map(request.leaves_open, ("nemesis", "schedule", "time_limit")))
+    return defaults.ASSESS in request.plan.nemesis or request.implies_assessment
 
 
 def wants_assessment(request: Request, facts: Facts) -> bool:

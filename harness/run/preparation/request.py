@@ -37,3 +37,10 @@ class Request(msgspec.Struct, frozen=True):
     def has_containers(self) -> bool:
         """Whether the system runs in containers or pods, which can be surveyed."""
         return bool(self.plan.attach) and not self.plan.urls
+
+    @property
+    def implies_assessment(self) -> bool:
+        """Whether it leaves all about the faults on some Docker containers open. Without a named target, that means an assessment."""
+        if self.is_series or not self.has_containers or self.plan.namespace:
+            return False
+        return all(map(self.leaves_open, ("nemesis", "schedule", "time_limit")))

@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.behind import select_own_options
 from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.target_loading import format_target_options, load_target_class
@@ -84,34 +85,57 @@ def format_draft_command(plan: Plan) -> str:
 def format_run_command(plan: Plan, system: SystemReport, other_options: Sequence[str] = ()) -> str:
     """Return the `splitbrain run` command that tests this system, with only the options it declares and no secrets."""
     completed = suggest_plan(plan, system)
-    parts = ["splitbrain", "run", system.target]
+    parts = ["splitbrain", "run", system.target, *_list_plan_options(completed), *_list_target_options(completed, [system])]
+    if not completed.is_measured_in_episodes:
+        parts += ["--time-limit", f"{completed.time_limit:g}"]
+    return shlex.join([*parts, *other_options])
+
+
+def format_assessment_command(plan: Plan, systems: Sequence[SystemReport]) -> str:
+    """Return the plain command that assesses these systems, which must be all that a run detects in the plan's containers."""
+    return shlex.join(["splitbrain", "run", *_list_plan_options(plan), *_list_target_options(plan, systems)])
+
+
+def format_named_assessment_command(plan: Plan, system: SystemReport, other_options: Sequence[str] = ()) -> str:
+    """Return the command that assesses only this system. A run that names its target has to ask for the assessment."""
+    plan = msgspec.structs.replace(plan, nemesis=[defaults.ASSESS])
+    parts = ["splitbrain", "run", system.target, *_list_plan_options(plan), *_list_target_options(plan, [system])]
+    return shlex.join([*parts, *other_options])
+
+
+def _list_plan_options(plan: Plan) -> list[str]:
+    """Return the words for the plan's containers, load, limits and faults."""
     options = {
         **_list_pod_options(plan),
         "--agent-image": plan.agent_image,
         "--agent-namespace": plan.agent_namespace,
-        **completed.compose_options,
-        "--label": completed.label,
-        "--containers": completed.containers,
-        "--via": completed.via,
-        "--workload": completed.workload,
-        "--max-outage": completed.max_outage,
-        "--max-latency": completed.max_latency,
-        "--max-loss": completed.max_loss,
+        **plan.compose_options,
+        "--label": plan.label,
+        "--containers": plan.containers,
+        "--via": plan.via,
+        "--workload": plan.workload,
+        "--max-outage": plan.max_outage,
+        "--max-latency": plan.max_latency,
+        "--max-loss": plan.max_loss,
     }
-    for option, value in {**options, "--schedule": completed.schedule, "--nemesis": completed.nemesis_words}.items():
+    words: list[str] = []
+    for option, value in {**options, "--schedule": plan.schedule, "--nemesis": plan.nemesis_words}.items():
         # These two options take a comma-separated list. Other lists, such as labels, repeat their option.
         for each in [",".join(value)] if option in ("--containers", "--nemesis") else [value] if isinstance(value, str) else value:
-            parts += [option, each] if each else []
-    if completed.service:
-        parts += ["--service", ",".join(completed.service)]
-    parts += format_target_options(load_target_class(system.target), completed.target_options)
-    own_options = select_own_options(system.target, completed.target_options)
-    for name, value in completed.target_options.items():
-        if name not in own_options:
-            parts += ["-o", f"{name}={mask_option(value)}"]
-    if not completed.is_measured_in_episodes:
-        parts += ["--time-limit", f"{completed.time_limit:g}"]
-    return shlex.join([*parts, *other_options])
+            words += [option, each] if each else []
+    if plan.service:
+        words += ["--service", ",".join(plan.service)]
+    return words
+
+
+def _list_target_options(plan: Plan, systems: Sequence[SystemReport]) -> list[str]:
+    """Return the words for each -o that one of the systems takes, without secrets."""
+    settings: list[str] = []
+    for system in systems:
+        settings += format_target_options(load_target_class(system.target), plan.target_options)[1::2]  # the words after each -o
+        own_options = select_own_options(system.target, plan.target_options)
+        settings += [f"{name}={mask_option(value)}" for name, value in plan.target_options.items() if name not in own_options]
+    return [word for setting in dict.fromkeys(settings) for word in ("-o", setting)]
 
 
 def format_risky_command(plan: Plan, system: SystemReport, kinds: Sequence[str]) -> str:

@@ -12,7 +12,13 @@ from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.run.preparation.facts import PROJECT_HINT, Facts
 from splitbrain.harness.run.preparation.request import Request
-from splitbrain.harness.run.preparation.run_commands import format_draft_command, format_run_command, list_project_options, narrow_selection
+from splitbrain.harness.run.preparation.run_commands import (
+    format_draft_command,
+    format_named_assessment_command,
+    format_run_command,
+    list_project_options,
+    narrow_selection,
+)
 from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport
 from splitbrain.harness.run.preparation.unknown_services import UnknownService
 from splitbrain.harness.store.plan import Plan
@@ -34,7 +40,8 @@ def select_system(request: Request, facts: Facts) -> SystemReport | None:
         raise explain_no_system(plan, project)
     if request.leaves_open("time_limit"):  # so the suggested commands get none either
         plan = msgspec.structs.replace(plan, round_limit=defaults.ROUND_LIMIT)
-    commands = [format_run_command(narrow_selection(plan, each, project), each, request.other_options) for each in project.systems]
+    format_command = format_named_assessment_command if request.implies_assessment else format_run_command
+    commands = [format_command(narrow_selection(plan, each, project), each, request.other_options) for each in project.systems]
     if (cluster := find_main_unknown_cluster(project)) is not None:
         look = shlex.join(["splitbrain", "look", *list_project_options(plan)])
         describe = f"describe it in a system file, for which `{look}` prints a draft (docs/guides/any-system.md)"

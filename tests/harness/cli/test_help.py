@@ -88,11 +88,18 @@ def test_run_lists_common_options_first_with_defaults(read_help):
 
 
 @pytest.mark.parametrize("words", [(), ("etcd",)])
-def test_run_has_an_overview_of_one_screen_that_names_the_modes(read_help, words):
+def test_run_has_the_usual_options_on_its_first_screen_and_then_names_the_modes(read_help, words):
     lines = read_help("run", *words).splitlines()
-    assert len(lines) <= 36 and max(map(len, lines)) < 80
+    assert len(lines) <= 52 and max(map(len, lines)) < 80
+    assert {"--compose", "--max-outage", "--max-loss", "--accept", "--nemesis"} <= {line.split()[0] for line in lines[:36] if line}
     assert {"--schedule", "--workload"} <= {line.split()[0] for line in lines if line}
     assert [line.split()[0] for line in lines[-len(MODES) - 1 :]] == [*MODES, "all"]
+
+
+@pytest.mark.parametrize("path", ["", "run"])
+def test_the_first_example_is_plain_run(read_help, path):
+    first = read_help(path).partition("\nExamples:\n")[2].splitlines()[0]
+    assert shlex.split(first, comments=True) == ["splitbrain", "run"]
 
 
 def test_the_page_on_copies_names_every_declared_failure(read_help):

@@ -97,13 +97,13 @@ def test_no_episode_waits_for_a_failover_that_nothing_would_make(project):
     assert project.injected
 
 
-def test_look_offers_the_default_and_no_command_that_damages_existing_files(project, capsys, monkeypatch):
+def test_look_offers_the_assessment_and_no_command_that_damages_existing_files(project, capsys, monkeypatch):
     monkeypatch.setattr(look_command, "probe_possible_faults", lambda *_: None)
     monkeypatch.setattr(fault_gate, "list_registered", registry.list_registered)  # without the imitation's own fault
     project.survey = IN_MEMORY
-    assert main(["look", "--compose", "shop"]) == 0
+    assert main(["look", "--compose", "shop", "--details"]) == 0
     *risky, usual = [line for line in capsys.readouterr().out.splitlines() if "splitbrain run " in line]
-    assert "--nemesis default" in usual and "--time-limit" not in usual
+    assert usual.split() == ["splitbrain", "run", "--compose", "shop"]
     assert "kill" in str(risky) and "bit_flip" not in str(risky)
 
 

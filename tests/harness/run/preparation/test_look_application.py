@@ -222,7 +222,7 @@ def detected(monkeypatch):
 
 
 def test_look_says_that_the_database_is_not_the_application(detected, capsys):
-    assert command.look_command(Plan("", compose="market"), as_json=False) == 0
+    assert command.look_command(Plan("", compose="market"), as_json=False, details=True) == 0
     out = capsys.readouterr().out
     assert out.startswith("Application\n")
     assert out.index("splitbrain look --compose market --write market.toml\n") < out.index("Testing Redis does not test this application")

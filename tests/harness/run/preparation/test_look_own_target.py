@@ -88,7 +88,7 @@ def test_a_survey_that_fails_is_reported(plan_for, capsys, body, says):
 
 def test_look_shows_a_users_target(plan_for, capsys):
     plan = plan_for(on_restart=("a restart changes its host port",))
-    assert look_command.look_command(plan, False) == 0
+    assert look_command.look_command(plan, False, details=True) == 0
     shown = capsys.readouterr().out
     assert "failover time: about 9 s" in shown and "stop: fsync is off" in shown and "warning: a restart changes its host port" in shown
     assert f"splitbrain run {plan.target} --compose bank --workload set --nemesis default -o T=9" in shown
