@@ -21,6 +21,7 @@ TYPE_DESCRIPTIONS: dict[type, str] = {
     list: "a list",
     dict: "a table",
 }
+ALL_FOLLOWING = "*"  # among the options of a survey, it stands for each option that follows the project
 ACCEPTED_TYPES: dict[type, tuple[type, ...]] = {float: (int, float), list: (list, tuple), tuple: (list, tuple)}
 
 
@@ -133,6 +134,11 @@ def read_options(declared: Mapping[str, Option], given: Mapping[str, Any], of: s
         name: option.read(name, given.get(name, option.default)) if (name in given or option.default is not None) else None
         for name, option in declared.items()
     }
+
+
+def leave_open(declared: Mapping[str, Option]) -> dict[str, str]:
+    """Return the empty value of each option that follows the project."""
+    return {name: "" for name, option in declared.items() if option.follows_project}
 
 
 def get_options(extension: Any) -> dict[str, Option]:

@@ -17,6 +17,7 @@ from splitbrain.harness.core.behind import AUTO, DATABASE_OPTION, PROBE_CONNECTI
 from splitbrain.harness.core.errors import AccessError, SetupError
 from splitbrain.harness.core.hazards import Hazards, assess_survey
 from splitbrain.harness.core.node_roles import Topology
+from splitbrain.harness.core.options import leave_open
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.varied_sql import RANDOM, SQL, HasVariedSql
 from splitbrain.harness.core.system_files import has_toml_suffix
@@ -113,17 +114,9 @@ def _choose_target_options(request: Request, facts: Facts, target: str, system: 
     # A plan file keeps the fixed SQL that it was written for, and a series compares runs that differ only in their faults.
     if not request.is_stored and not request.is_series and issubclass(load_target_class(target), HasVariedSql):
         options.setdefault(SQL, RANDOM)
-    for name in _list_project_options(request, facts, target):
-        options.setdefault(name, "")
+    if request.follows_project(facts.located):
+        options = leave_open(load_target_class(target).options) | options
     return options
-
-
-def _list_project_options(request: Request, facts: Facts, target: str) -> list[str]:
-    """Return the options whose values the target takes from the project, so that the load is no safer than an application."""
-    is_compose_project = bool(facts.located.compose or facts.located.compose_files)
-    if request.is_stored or not is_compose_project:
-        return []
-    return [name for name, option in load_target_class(target).options.items() if option.follows_project]
 
 
 def _choose_failover_time(request: Request, facts: Facts, target: str, system: SystemReport | None) -> float | None:

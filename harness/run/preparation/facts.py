@@ -12,6 +12,7 @@ import msgspec
 from splitbrain.harness.clusters.entry_points import parse_via
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
+from splitbrain.harness.core.options import ALL_FOLLOWING
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.registry import find
@@ -61,14 +62,21 @@ def open_system(request: Request, inspect: Callable[[Plan], ProjectReport] | Non
         plan = msgspec.structs.replace(plan, keep=False, keep_data=False)
     with provide_copy(plan) as plan:
         if inspect is not None:
-            project = await_startup(plan, partial(inspect, plan), needs_system=False)
+            project = await_startup(plan, partial(inspect, _plan_survey(request, plan)), needs_system=False)
         elif request.has_containers:
             plan = _identify_namespace(plan)
-            project = _survey_project(plan, request.is_series)
+            project = _survey_project(_plan_survey(request, plan), request.is_series)
         else:
             project = ProjectReport([], {})
         database = _find_database(request, plan, project)
         yield Facts(deepcopy(plan), project, database, _load_measured_times(plan, project))
+
+
+def _plan_survey(request: Request, plan: Plan) -> Plan:
+    """Return the plan with which each target surveys the project for the load that it will get. The targets are not known yet."""
+    if not request.follows_project(plan):
+        return plan
+    return msgspec.structs.replace(plan, target_options={**plan.target_options, ALL_FOLLOWING: ""})
 
 
 def inspect_selection(plan: Plan) -> ProjectReport:

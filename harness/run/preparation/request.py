@@ -33,6 +33,10 @@ class Request(msgspec.Struct, frozen=True):
         """Return whether Splitbrain may choose this option's value."""
         return not self.is_stored and option not in self.explicit
 
+    def follows_project(self, located: Plan) -> bool:
+        """Return whether targets take options from the project, so that the load is no safer than its application."""
+        return not self.is_stored and bool(located.compose or located.compose_files)
+
     @property
     def has_containers(self) -> bool:
         """Whether the system runs in containers or pods, which can be surveyed."""

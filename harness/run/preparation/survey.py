@@ -48,6 +48,7 @@ from splitbrain.harness.core.errors import (
 from splitbrain.harness.core.fault_gate import judge_faults, load_faults
 from splitbrain.harness.core.hazards import Hazards, assess_survey
 from splitbrain.harness.core.node_roles import Topology, describe_topology, make_target_site
+from splitbrain.harness.core.options import ALL_FOLLOWING, leave_open
 from splitbrain.harness.core.protocols.cluster import Attach, Cluster, Ssh
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Container, Instance, Survey
 from splitbrain.harness.core.protocols.copies import Copy
@@ -444,6 +445,8 @@ def _locate_data(report: SystemReport, seen: Mapping[str, Container]) -> list[Co
 
 def _create_target(cls: type[Target], system: DetectedSystem, options: Mapping[str, Any]) -> Target:
     declared = get_declared_options(cls)
+    if ALL_FOLLOWING in options:
+        options = {**leave_open(declared), **options}
     target = cls(read_target_options(cls, {name: value for name, value in options.items() if name in declared}))
     adopt_instance_options(target, system.instances)
     return target

@@ -1,15 +1,20 @@
 """Only a new plan on a Compose project leaves an option to the project's servers."""
 
+import asyncio
+
 import pytest
 
-from splitbrain import Option
+from splitbrain import Container, Option, Survey
+from splitbrain.harness.run.preparation import facts
 from splitbrain.harness.run.preparation.decision import decide
-from splitbrain.harness.run.preparation.facts import Facts
+from splitbrain.harness.run.preparation.facts import Facts, open_system
 from splitbrain.harness.run.preparation.request import Request
+from splitbrain.harness.run.preparation.survey import ProjectReport
 from splitbrain.harness.store.plan import Plan, read_plan
 from splitbrain.harness.store.provenance import store_plan
 from splitbrain.harness.store.resolve import make_target
 from splitbrain.targets.etcd import Etcd
+from testkit.harness.described_containers import survey as survey_containers
 
 
 @pytest.fixture(autouse=True)
@@ -38,3 +43,21 @@ def test_a_replay_asks_the_servers_again(tmp_path):
     plan = Plan("etcd", compose="shop")
     store_plan(decide(Request(plan), Facts(plan)).make_plan(), tmp_path / "plan.toml")
     assert make_target(read_plan(tmp_path / "plan.toml")).opt["copies"] == ""
+
+
+@pytest.mark.parametrize(("is_stored", "value"), [(False, ""), (True, 3)])
+def test_the_first_survey_is_for_the_same_load(monkeypatch, is_stored, value):
+    seen = []
+
+    async def survey(target, site):
+        seen.append(target.opt["copies"])
+        return Survey()
+
+    def inspect(attach, options, target):
+        container = Container(name="db", processes=(("etcd",),), ports=(2379,))
+        return ProjectReport(asyncio.run(survey_containers(container, **options)), {})
+
+    monkeypatch.setattr(Etcd, "survey", survey)
+    monkeypatch.setattr(facts, "inspect_project", inspect)
+    with open_system(Request(Plan("etcd", compose="shop"), is_stored=is_stored)):
+        assert set(seen) == {value}
