@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from assessment_cases import NAME, read_cases
 from evidence_blocks import Row, format_range, format_source, format_table, read_rows
 
 COMMAND = f"./dev bench {NAME} --folder=FOLDER"
+TOO_SLOW = "slower than "  # begins the miss of a run that exceeded its case's limit
+# A part of a stored miss -> the page's words for it. The first that fits applies, and {} is the number of such misses.
+MISS_WORDS = {
+    "no table": "no table",
+    "services ": "wrong data services or nodes",
+    TOO_SLOW: "too slow",
+    ": no row": "missing rows: {}",
+    ": the probe saw": "figures that the probe disputes: {}",
+    "": "wrong or undecided rows: {}",
+}
 
 
 def _read_runs(name: str) -> list[Row]:
@@ -49,19 +59,20 @@ def describe_assessed_projects() -> str:
     right_at_first, right_now = (sum(runs[index]["passed"] for runs in tried) for index in (0, -1))
     return (
         f"Of {len(projects)} public Compose projects, with stand-in images, {right_at_first} got a right and complete table at the first "
-        f"try, and {right_now} after fixes (model-labelled). The page names each miss."
+        f"try, and {right_now} after fixes (model-labelled). That covers five of the failures; the others were played once, without an "
+        "independent probe. The page names each miss."
     )
 
 
 def format_assessed_examples() -> Iterator[str]:
     """Yield the times of this repository's own cases, and the outcomes of all their runs."""
     examples = {name: _read_runs(name) for name, case in read_cases().items() if not case.repository}
-    lines = [(name, _count([_format_result(run) for run in runs]) or "not run", *_format_measures(runs)) for name, runs in examples.items()]
-    yield from format_table("case | results | last row after | load | probe agrees", lines)
+    lines = [(name, _count_right_tables(runs), *_format_measures(runs)) for name, runs in examples.items()]
+    yield from format_table("case | right tables | last row after | load | probe agrees", lines)
     tried = {name: runs for name, runs in examples.items() if runs}
     if not tried:
         return
-    yield ""
+    yield from ("", _describe_times(tried), "")
     failures = dict.fromkeys(row["failure"] for runs in tried.values() for run in runs for row in run["rows"])
     outcomes = [(name, *(_count_outcomes(runs, failure) for failure in failures)) for name, runs in tried.items()]
     yield from format_table(" | ".join(["case", *failures]), outcomes)
@@ -69,17 +80,28 @@ def format_assessed_examples() -> Iterator[str]:
 
 
 def _format_misses(run: Row) -> str:
-    text = "; ".join(run["misses"]) or "right"
+    kinds = Counter(next(words for part, words in MISS_WORDS.items() if part in miss) for miss in run["misses"])
+    text = "; ".join(words.format(count) for words, count in kinds.items()) or "right"
     if run["interrupted"]:
         text += " (interrupted)"
     return text
 
 
-def _format_result(run: Row) -> str:
-    text = _format_misses(run)
-    if run["rows_only"]:
-        text += " (rows only)"
-    return text
+def _count_right_tables(runs: Sequence[Row]) -> str:
+    """A table that came late is still right."""
+    right = [run for run in runs if all(miss.startswith(TOO_SLOW) for miss in run["misses"])]
+    return f"{len(right)} of {len(runs)}" if runs else "not run"
+
+
+def _describe_times(runs_by_case: Mapping[str, Sequence[Row]]) -> str:
+    """Return which runs exceeded their limits, and how many played only the rows."""
+    sentences = []
+    for name, runs in runs_by_case.items():
+        late = Counter(miss for run in runs for miss in run["misses"] if miss.startswith(TOO_SLOW))
+        sentences += [f"**{count} of {len(runs)} runs of {name} were {miss}.**" for miss, count in late.items()]
+    all_runs = [run for runs in runs_by_case.values() for run in runs]
+    rows_only = sum(run["rows_only"] for run in all_runs)
+    return " ".join([*sentences, f"Of the {len(all_runs)} runs, {rows_only} omitted the episodes that follow the table."])
 
 
 def _format_measures(runs: Sequence[Row]) -> tuple[str, str, str]:

@@ -48,6 +48,13 @@ def format_published() -> Iterator[str]:
     yield from format_source("./dev bench hunt", "hunt", (row for row in read_newest_rows("hunt") if "published" in row))
 
 
+def describe_published() -> str:
+    """Return the README's sentence on the same findings, or "" if none was tried."""
+    reproduced = judge_published()
+    missed = sum(not was_found for was_found in reproduced.values())
+    return f"Splitbrain missed {missed} of {len(reproduced)} other published bugs, in runs of a few minutes." if reproduced else ""
+
+
 def judge_published() -> dict[str, bool]:
     """Return whether any run has reproduced each published finding that was tried, and is not in the track record."""
     reproduced = {}

@@ -6,6 +6,7 @@ import textwrap
 from collections.abc import Iterator
 
 from assessment_page import describe_assessed_projects
+from bugs_page import describe_published
 from evidence_blocks import LINE_WIDTH
 from real_pages import describe_real_bugs
 from validation import TOP
@@ -19,7 +20,8 @@ def format_headlines() -> Iterator[str]:
     """Yield the lines of the README's list. What has not been measured is left out."""
     headlines = (
         ("Assessments", "bugs.md#assessments", describe_assessed_projects()),
-        ("Real bugs", "bugs.md#real-bugs-without-tuning", describe_real_bugs()),
+        ("Known bugs", "bugs.md#versions-with-a-known-bug", describe_real_bugs()),
+        ("Missed bugs", "bugs.md#known-anomalies", describe_published()),
         ("Checkers", "correctness.md#checkers", _describe_checkers()),
     )
     for title, page, result in headlines:

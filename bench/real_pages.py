@@ -117,6 +117,7 @@ def describe_real_bugs() -> str:
         f"On {len(VERSIONS)} versions of real systems with a known bug, default runs found {len(_name_bugs(rows))} distinct bugs "
         f"(model-labelled), in {len(hits)} of {len(rows)} runs.",
         f"They found none in {len(missed)} of the versions, and a bug found need not be the known one.",
+        "The default faults were tuned on these versions.",
     ]
     if uncounted := sum(row["outcome"] in INVALID for row in rows) - len(hits):
         sentences.append(f"INVALID runs without a confirmed bug: {uncounted}.")

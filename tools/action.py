@@ -57,7 +57,7 @@ def parse_arguments(text: str) -> list[str]:
     except ValueError as error:
         fail(f"`arguments` cannot be split into words: {str(error).lower()}", "close every quote")
     if not words:
-        fail("`arguments` is empty", "give the arguments of `splitbrain run`, such as: --compose compose.yaml --time-limit 60")
+        fail("`arguments` is empty", "give the arguments of `splitbrain run`, such as: --compose compose.yaml")
     if any(word.partition("=")[0] == "--store" for word in words[: [*words, "--"].index("--")]):  # a test command may follow
         fail("the action sets --store itself", "remove it; the output `folder` is the store")
     return words

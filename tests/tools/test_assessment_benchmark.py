@@ -62,5 +62,14 @@ def test_the_page_keeps_a_first_miss_and_the_projects_that_were_not_run(load, mo
     monkeypatch.setattr(page, "read_rows", lambda _name: runs)
     lines = list(page.format_assessed_projects())
     assert sum("| not run |" in line for line in lines) == 15
-    assert sum(f"| {wrong['misses'][0]} | right |" in line for line in lines) == 1
+    assert sum("| wrong or undecided rows: 1 | right |" in line for line in lines) == 1
     assert "1 of 2: invalid" in "".join(page.format_assessed_examples())
+
+
+def test_the_page_counts_late_runs_apart_from_wrong_tables(load, monkeypatch):
+    page = load("assessment_page")
+    right = judge(load, "example-weak", valid=False) | {"case": "example-weak 1", "load": 1.0, "interrupted": False, "rows_only": True}
+    misses = ([], ["slower than 9 s"], ["redis power-cut: the probe saw another loss", "slower than 9 s"])
+    monkeypatch.setattr(page, "read_rows", lambda _name: [right | {"misses": each} for each in misses])
+    text = "\n".join(page.format_assessed_examples())
+    assert "| example-weak | 2 of 3 |" in text and "2 of 3 runs of example-weak were slower than 9 s" in text
