@@ -128,6 +128,7 @@ class Override(msgspec.Struct, omit_defaults=True):
     cautions   what needs care when it is applied to existing data; what would erase data comes first
     steps      the commands that apply it to a project with data; none if a plain `up` does
     compose    with `steps`: the words with which their Compose commands begin
+    costs      the `action` of each fix -> its `cost`
     """
 
     file: str = ""
@@ -137,3 +138,4 @@ class Override(msgspec.Struct, omit_defaults=True):
     cautions: list[str] = []
     steps: list[Step] = []
     compose: list[str] = []
+    costs: dict[str, str] = {}

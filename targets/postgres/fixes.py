@@ -89,6 +89,7 @@ PATRONI_NOT_STRICT = Risk(
     ("lone-primary",),
     "synchronous_mode_strict is off, so Patroni lets the primary commit alone while it has no replica",
     f"Set synchronous_mode_strict: true {IN_RUNNING_PATRONI}",
+    cost="commits hang while no replica is available",
     change=Change("patroni", ("bootstrap.dcs.synchronous_mode_strict=true",), BOOTSTRAP_CAUTION),
 )
 MIXED_COMMITS = Risk(

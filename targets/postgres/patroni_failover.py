@@ -32,6 +32,7 @@ WITHOUT_RENEWAL = ("cluster_unlocked", "failsafe_mode_is_active", "pause")  # wi
 FAILSAFE_VERSION = 3  # the first major version with failsafe_mode
 SYNCHRONOUS_ROLES = ("sync_standby", "quorum_standby")
 RACE_MARKS = ("DCS is not accessible", "Watchdog", "replication lag", "cluster timeline", "pre_promote", "still alive", "is ahead of")
+FAILSAFE_COST = "while the coordination service is away, the primary calls every member in each cycle, and steps down if one is silent"
 ENABLE_FAILSAFE = "patronictl edit-config --force --set failsafe_mode=true"
 OWN_CHOICE = Change(obstacle="only you know why it was set")
 Json = Mapping[str, Any]
@@ -149,13 +150,15 @@ def _find_obstacle(settings: Json, members: Sequence[Json]) -> Diagnosis | None:
     """Return the setting that forbids the promotion of every member, or None if one may be promoted."""
     candidates = [member for member in members if not _is_barred(member.get("tags") or {})]
     if not candidates:
-        fix = _advise("Patroni promotes no member with such a tag", "Remove it from at least one replica, and reload that member")
+        action = "Remove it from at least one replica, and reload that member"
+        fix = _advise("Patroni promotes no member with such a tag", action, cost="that replica must be fit to be the primary")
         return Diagnosis(cause="every replica has the tag nofailover, or failover_priority 0", is_certain=True, fix=fix)
     if _is_on(settings.get("synchronous_mode")):
         candidates = [member for member in candidates if member.get("role") in SYNCHRONOUS_ROLES]
         if not candidates:  # another replica may lack acknowledged writes
             cause = "synchronous_mode is on, and no replica that may be promoted was synchronous"
-            fix = _advise(cause, "For a failover, keep a replica streaming that has neither of the tags nosync and nofailover")
+            action = "For a failover, keep a replica streaming that has neither of the tags nosync and nofailover"
+            fix = _advise(cause, action, cost="commits wait for that replica")
             return Diagnosis(cause=cause, is_intended=True, fix=fix)
     max_lag = int(settings.get("maximum_lag_on_failover", DEFAULT_MAX_LAG))
     if all(isinstance(member.get("lag"), int) and member["lag"] > max_lag for member in candidates):
@@ -177,24 +180,27 @@ def _is_on(value: object) -> bool:
 
 
 def _blame_pause() -> Diagnosis:
-    return Diagnosis(cause="it is paused", is_certain=True, fix=_advise("a paused Patroni replaces no primary", "Run patronictl resume"))
+    cost = "Patroni starts, stops and promotes the servers again, so finish any maintenance first"
+    fix = _advise("a paused Patroni replaces no primary", "Run patronictl resume", cost)
+    return Diagnosis(cause="it is paused", is_certain=True, fix=fix)
 
 
-def _advise(says: str, action: str, cost: str = "") -> Fix:
+def _advise(says: str, action: str, cost: str) -> Fix:
     return Fix(says, action, NO_FAILOVER, cost=cost, change=OWN_CHOICE)
 
 
 def _advise_upgrade(version: str) -> Fix:
     says = f"Patroni {version} has no failsafe_mode, so it demotes the primary while its coordination service is away"
     action = f"Upgrade all members to Patroni {FAILSAFE_VERSION} or later, and run {ENABLE_FAILSAFE}"
-    return Fix(says, action, NO_COORDINATOR, change=Change(obstacle="it needs another image"))
+    return Fix(says, action, NO_COORDINATOR, cost=f"an upgrade; {FAILSAFE_COST}", change=Change(obstacle="it needs another image"))
 
 
 def _advise_reachable_members(doubt: str) -> Fix:
     says = "failsafe_mode is on, but keeps the primary only while every member accepts its POST /failsafe within 2 s"
     action = "Give each member a restapi.connect_address that the others reach, and the same restapi authentication and allowlist"
     change = Change(obstacle="it depends on your addresses and passwords")
-    return Fix(f"{says}; {doubt}" if doubt else says, action, NO_COORDINATOR, change=change)
+    cost = "each member's REST API must be open to the others"
+    return Fix(f"{says}; {doubt}" if doubt else says, action, NO_COORDINATOR, cost=cost, change=change)
 
 
 def _advise_failsafe(nodes: Sequence[str], is_copy: bool) -> Fix:
@@ -203,4 +209,4 @@ def _advise_failsafe(nodes: Sequence[str], is_copy: bool) -> Fix:
     if is_copy:  # that command stores the setting with the data, and a copy starts without any
         action += ", and for new clusters set it under bootstrap.dcs"
     change = Change("patroni", ("bootstrap.dcs.failsafe_mode=true",), BOOTSTRAP_CAUTION)
-    return Fix(says, action, NO_COORDINATOR, nodes=list(nodes), change=change)
+    return Fix(says, action, NO_COORDINATOR, cost=FAILSAFE_COST, nodes=list(nodes), change=change)

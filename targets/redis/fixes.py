@@ -41,6 +41,7 @@ GAP_AFTER_FULL_DISK = Risk(
     ("full-disk",),
     "a full disk can leave a gap in the append-only file, which Redis notices only at its next start, and then refuses to start",
     "After a disk was full, run BGREWRITEAOF before any restart",
+    cost="somebody must notice the full disk in time, and the rewrite needs room for a second copy of the data",
 )
 REPLICA_READS = Risk(
     ("replica-read",),

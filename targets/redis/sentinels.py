@@ -207,32 +207,36 @@ def _advise_quorum(settings: Fields, running: int, surviving: int) -> Fix:
             f"Run at least {MIN_SENTINELS} Sentinels in containers of their own, with a quorum no larger than their majority: "
             f"{majority} in `sentinel monitor`, and on running Sentinels SENTINEL SET {name} quorum {majority}"
         )
-        return Fix(says, action, NO_FAILOVER, change=IN_OWN_FILE)
+        cost = "further containers if you have too few, and with a lower quorum fewer Sentinels must agree that the primary is down"
+        return Fix(says, action, NO_FAILOVER, cost=cost, change=IN_OWN_FILE)
     if known > running:
         says = f"the Sentinels remember {known} of their kind, and need a majority of those, but only {running} run"
         action = f"Run SENTINEL RESET {name} on each, 30 s apart, and keep each Sentinel's file in a volume so that it keeps its id"
-        return Fix(says, action, NO_FAILOVER, change=IN_OWN_FILE)
+        cost = "after its reset, a Sentinel needs some seconds to find the replicas and the other Sentinels again"
+        return Fix(says, action, NO_FAILOVER, cost=cost, change=IN_OWN_FILE)
     return _advise_more_sentinels(f"without the primary's container, too few of the {running} Sentinels reach each other")
 
 
 def _advise_more_sentinels(says: str) -> Fix:
     action = f"Run at least {MIN_SENTINELS} Sentinels that reach each other, in containers of their own"
-    return Fix(says, action, NO_FAILOVER, change=Change(obstacle="it needs further services"))
+    return Fix(says, action, NO_FAILOVER, cost="more containers to run", change=Change(obstacle="it needs further services"))
 
 
 def _advise_addresses() -> Fix:
     says = "the Sentinels look up the failed primary's host name, and block while the resolver is slow"
     action = "Monitor a fixed IP address, and set `sentinel resolve-hostnames no`"
-    return Fix(says, action, NO_FAILOVER, change=IN_OWN_FILE)
+    return Fix(says, action, NO_FAILOVER, cost="each server needs a fixed address, which you must keep track of", change=IN_OWN_FILE)
 
 
 def _advise_priority() -> Fix:
     says = "the Sentinels never promote a replica with that priority"
     action = "Give at least one replica a replica-priority above 0"
-    return Fix(says, action, NO_FAILOVER, change=Change(obstacle="only you know which replica may become the primary"))
+    cost = "that replica must be fit to be the primary, and a failover to it loses the writes that it lacks"
+    return Fix(says, action, NO_FAILOVER, cost=cost, change=Change(obstacle="only you know which replica may become the primary"))
 
 
 def _advise_reachable_replicas() -> Fix:
     says = "the Sentinels promote only a replica that they reach, and whose replica-priority is above 0"
     action = "Let each replica announce an address that they reach (replica-announce-ip and -port), and accept their auth-pass"
-    return Fix(says, action, NO_FAILOVER, change=Change(obstacle="it depends on your addresses and passwords"))
+    cost = "each replica needs settings of its own, which must follow its address"
+    return Fix(says, action, NO_FAILOVER, cost=cost, change=Change(obstacle="it depends on your addresses and passwords"))

@@ -45,7 +45,7 @@ def test_a_throwaway_cluster_has_not_promised_to_keep_its_data(tmp_path):
     assert (assessment.exit_code, row.findings) == (0, [])
     assert row.lost == len(assessment.get_part("recreate").truth.lost) > 0
     assert "it loses writes when it is taken down and up (a throwaway project" in read_verdict(assessment)
-    assert "not promised" in read_verdict(assessment)
+    assert "allowed loss" in read_verdict(assessment)
     assert [DATA_FOLDER in cure.action for cure in row.cures] == [True]
 
 
@@ -84,4 +84,4 @@ def test_the_finding_does_not_stop_the_episodes(tmp_path):
 def test_a_cache_stays_a_cache_in_a_throwaway_project(tmp_path):
     own = run(tmp_path, THROWAWAY, *ONLY_THE_ROW).get_part("recreate").results
     row = judge_row(Part("cache", "recreate", ""), own, is_cache=True, accepted={})
-    assert (format_row_verdict(row, own), row.cures) == ("cache loss", [])
+    assert (format_row_verdict(row, own), row.cures) == ("allowed in a cache", [])

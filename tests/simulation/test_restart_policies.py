@@ -26,7 +26,7 @@ def test_without_any_policy_the_server_stays_down_and_passes(tmp_path):
     assert (assessment.results.stays_down, assessment.results.left_down) == (True, [SERVER])
     assert assessment.rows["primary-stop"].left_down == []  # whoever stops it also starts it
     assert "primary-crash (the server has no Docker restart policy)" in " ".join(assessment.printed.split())
-    assert "by Splitbrain" in assessment.printed
+    assert "by hand" in assessment.printed
 
 
 def test_an_outage_without_an_end_exceeds_any_limit(tmp_path):

@@ -19,12 +19,14 @@ NEVER_DEMOTED = Fix(
     "nothing demotes a former primary that returns, so clients that still reach it may read old data or lose writes",
     "Let the failover manager reach it under its present address and demote it, or keep it stopped until it is rebuilt",
     REJOIN,
+    cost="a demoted primary discards the writes that only it has; while it is stopped, there is one replica less",
     change=Change(obstacle="it depends on the failover manager"),
 )
 STUCK_REPLICA = Fix(
     "a replica does not get all of its primary's data after the failure, so a failover to it would lose writes",
     "Find in its log why it stopped following, and rebuild it from the primary",
     REJOIN,
+    cost="it copies all data again, and serves nothing meanwhile",
     change=Change(obstacle="it discards the replica's data"),
 )
 DEPOSED_READS = Fix(
@@ -32,12 +34,14 @@ DEPOSED_READS = Fix(
     "Let clients drop their connections at a failover, which shortens that time; only a read that a majority confirms is always current",
     STALE_READ,
     client=True,
+    cost="requests in flight fail at a failover; a confirmed read is slower, and fails without a majority",
 )
 LAGGING_READS = Fix(
     "a server answers reads before it has all acknowledged writes",
     "Read from the primary, or in a mode that waits for the server to catch up",
     STALE_READ,
     client=True,
+    cost="the primary serves all reads, or each read waits",
 )
 
 

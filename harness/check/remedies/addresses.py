@@ -23,6 +23,8 @@ PROXY_ACTION = (
     "or give each server an ipv4_address"
 )
 SERVICE_ACTION = "Let it look the name up for each new connection, or give each server an ipv4_address"
+FIXED_ADDRESS_COST = "you must keep track of the addresses, and a service with a fixed one cannot be scaled"
+LOOKUP_COST = "new connections then depend on Docker's name server; with fixed addresses, you must keep track of those"
 NEEDS_SUBNET = Change(obstacle="you must choose a subnet that is free on your host, and correct the addresses that the nodes have stored")
 NEEDS_OWN_SETTINGS = Change(obstacle="it is a change to the configuration or code of that service")
 
@@ -42,7 +44,7 @@ def select_address_fixes(events: Sequence[Mapping[str, Any]], broken: Collection
         return fixes
     says = f"{_describe_move(moves[0])}, but no container was seen to use the old address"
     action = "If the same node recovers from a stop, the address is the cause: give each server an ipv4_address"
-    return [Fix(says, action, MECHANISM, change=NEEDS_SUBNET)]
+    return [Fix(says, action, MECHANISM, cost=FIXED_ADDRESS_COST, change=NEEDS_SUBNET)]
 
 
 def _explain_callers(move: RecordedMove) -> Iterator[Fix]:
@@ -50,11 +52,11 @@ def _explain_callers(move: RecordedMove) -> Iterator[Fix]:
     if members:
         has_sentinel = any(member.role == "sentinel" for member in members)
         action = SENTINEL_ACTION if has_sentinel else FIX_ADDRESSES
-        yield Fix(_describe_calls(move, members), action, MECHANISM, change=NEEDS_SUBNET)
+        yield Fix(_describe_calls(move, members), action, MECHANISM, cost=FIXED_ADDRESS_COST, change=NEEDS_SUBNET)
     if proxies:
-        yield Fix(_describe_calls(move, proxies), PROXY_ACTION, MECHANISM, change=NEEDS_OWN_SETTINGS)
+        yield Fix(_describe_calls(move, proxies), PROXY_ACTION, MECHANISM, cost=LOOKUP_COST, change=NEEDS_OWN_SETTINGS)
     if services:
-        yield Fix(_describe_calls(move, services), SERVICE_ACTION, MECHANISM, change=NEEDS_OWN_SETTINGS)
+        yield Fix(_describe_calls(move, services), SERVICE_ACTION, MECHANISM, cost=LOOKUP_COST, change=NEEDS_OWN_SETTINGS)
 
 
 def _describe_move(move: RecordedMove) -> str:

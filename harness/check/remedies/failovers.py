@@ -22,6 +22,7 @@ SPREAD_COORDINATORS = Fix(
     "writes need the coordinators",
     "Run at least three of them, on different machines, so that one failure does not take their majority",
     NO_COORDINATOR,
+    cost="more machines to run, and writes still stop if their majority fails",
     change=NEEDS_SERVICES,
 )
 
@@ -64,4 +65,5 @@ def _list_outage_cures(case: Case, plan: Plan, results: Results) -> list[Fix]:
 
 def _advise_manager(example: str) -> Fix:
     action = f"For a failover, add a manager such as {example}" if example else "For a failover, add a failover manager"
-    return Fix("no failover manager was found, so no replica is promoted", action, NO_FAILOVER, change=NEEDS_SERVICES)
+    cost = "more services to run; clients must find the new primary, and a failover to an asynchronous replica can lose writes"
+    return Fix("no failover manager was found, so no replica is promoted", action, NO_FAILOVER, cost=cost, change=NEEDS_SERVICES)

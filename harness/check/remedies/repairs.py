@@ -30,7 +30,7 @@ class Repair(NamedTuple):
     says: str
     action: str
     change: Change
-    cost: str = ""
+    cost: str
     is_fatal: bool = True
     needs: str = ""
 
@@ -69,6 +69,7 @@ REPAIRS = (
         "a replica runs pg_basebackup at every start, which fails once it has data",
         "Run pg_basebackup only if the data directory has no global/pg_control",
         Change("pg_basebackup"),
+        "a restart no longer gives a replica a fresh copy; to rebuild one, you must empty its data directory",
         is_fatal=False,
     ),
     Repair(  # https://github.com/redis/redis/pull/10146
@@ -77,6 +78,7 @@ REPAIRS = (
         "the Sentinels forgot the old primary, as those before Redis 7.0 may if its host name does not resolve during the failover",
         "Upgrade the Sentinels to Redis 7.0 or later, or let them monitor a fixed IP address; REPLICAOF rejoins a forgotten server",
         Change(obstacle="it needs another image or fixed addresses"),
+        "each Sentinel must be restarted once; with fixed addresses, you must keep track of those",
         is_fatal=False,
     ),
     Repair(
@@ -94,6 +96,7 @@ REPAIRS = (
         "the server could not open its next binary log, and has stopped logging, so its replicas get no more writes",
         "Restart it once there is space, and rebuild its replicas; on MySQL, set binlog_error_action = ABORT_SERVER",
         Change(obstacle="the replicas must be rebuilt"),
+        "each replica copies all data again; with ABORT_SERVER, the server exits if it cannot write that log",
     ),
     Repair(
         re.compile("alarm:NOSPACE|database space exceeded"),
@@ -101,6 +104,7 @@ REPAIRS = (
         "etcd has raised its NOSPACE alarm, and refuses writes until that is disarmed",
         "Run etcdctl compact, defrag and alarm disarm; then set --auto-compaction-retention, or raise --quota-backend-bytes",
         Change(obstacle="the alarm is stored with the data"),
+        "compaction discards old revisions, and a member serves nothing while it is defragmented",
     ),
     Repair(  # https://github.com/nats-io/nats-server/issues/7654
         re.compile("critical write error: .*no space left on device|JetStream out of .*, will be DISABLED"),
@@ -108,6 +112,7 @@ REPAIRS = (
         "after a failed write, NATS stores no more messages even if there is space, but keeps running, so Docker does not restart it",
         "Restart that server once there is space; give JetStream a disk of its own, and set max_file_store below its size",
         Change(obstacle="no setting makes it resume"),
+        "a further disk, and messages are refused at that limit",
     ),
     Repair(
         re.compile(r'PANIC: +could not open file "pg_wal/[0-9A-F]{24}": No such file'),
@@ -115,6 +120,7 @@ REPAIRS = (
         "the full disk tore a WAL record at a segment's end, and PostgreSQL has a bug by which a standby then crashes after the failover",
         "Alert on the disks' use; if that standby was restarted and follows again, as with Patroni, accept this finding",
         Change(obstacle="no setting prevents it"),
+        "the crash can still happen, and that standby is then down until it has been restarted",
         is_fatal=False,
     ),
 )

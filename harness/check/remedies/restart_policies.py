@@ -10,6 +10,7 @@ from splitbrain.harness.core.restarts import ANY_EXIT, RESTART_PROGRAM, Host
 
 MECHANISM = "restart-policy"
 POLICY = "unless-stopped"
+COST = "a server that keeps crashing is restarted again and again, so watch for that"
 QUICK_RESTART_CAUTION = (
     "With a restart policy, a primary that crashes returns before any failover, and its replicas copy what it has lost: "
     "make its writes durable first"
@@ -27,11 +28,11 @@ def suggest_policy(host: Host, events: Events, cause: str = "") -> Fix | None:
     says = cause or _describe_policies(host, weak)
     if not all(host.containers[name].service for name in weak):
         action = f"Run docker update --restart {POLICY} {' '.join(weak)}"
-        return Fix(says, action, MECHANISM, change=Change(obstacle="not all of these containers belong to a Compose project"))
+        return Fix(says, action, MECHANISM, cost=COST, change=Change(obstacle="not all of these containers belong to a Compose project"))
     containers = [host.containers[name] for name in weak]
     settings = tuple(sorted({f"{each.service}={ANY_EXIT if each.is_in_deploy else POLICY}" for each in containers}))
     caution = QUICK_RESTART_CAUTION if can_spread_crash_loss(events) else ""
-    return Fix(says, _describe_action(host, weak), MECHANISM, change=Change(RESTART_PROGRAM, settings, caution))
+    return Fix(says, _describe_action(host, weak), MECHANISM, cost=COST, change=Change(RESTART_PROGRAM, settings, caution))
 
 
 def describe_missing_policy(services: Sequence[str]) -> str:

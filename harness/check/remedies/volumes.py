@@ -24,10 +24,12 @@ HOLDERS = {
     Backing.LAYER: "the container's own layer",
 }
 RESCUE = "What `down` has left in an anonymous volume can still be rescued: `docker volume ls -f dangling=true` lists it until it is pruned"
+COST = "the server is down once, while its data is moved"
 UNKNOWN_FOLDER = Fix(
     "no named volume or bind mount holds the data, so `down` and `up` erase it",
     "Move the existing data first, and mount a named volume at the data folder",
     MECHANISM,
+    cost=COST,
     change=Change(obstacle="the server did not tell where its data is"),
 )
 
@@ -66,7 +68,7 @@ def list_volume_fixes(erasure: Erasure, events: Events) -> list[Fix]:
         says = f"`down` and `up` erase {place.folder} of {format_name_list(services)}: {where}"
         nodes = [node for node, service in roles.items() if service in services]
         change = Change(PROGRAM, (_choose_mount_point(place),), _write_caution(place), obstacle)
-        fixes.append(Fix(says, _write_action(place, services), MECHANISM, nodes=nodes, change=change))
+        fixes.append(Fix(says, _write_action(place, services), MECHANISM, cost=COST, nodes=nodes, change=change))
     return fixes
 
 

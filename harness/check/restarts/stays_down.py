@@ -183,7 +183,7 @@ def _explain_moves(results: Results, boots: Sequence[Boot]) -> None:
         results.warnings.append(says)
         return
     action = "If anything remembers one, as the row new-address shows, let it use a host name, or give each server an ipv4_address"
-    results.fixes.append(Fix(says, action, addresses.MECHANISM, change=addresses.NEEDS_SUBNET))
+    results.fixes.append(Fix(says, action, addresses.MECHANISM, cost=addresses.LOOKUP_COST, change=addresses.NEEDS_SUBNET))
 
 
 def _list_moved_services(boot: Boot) -> list[str]:

@@ -1,8 +1,12 @@
 """The report of an assessment, which begins with a table of what each ordinary failure cost.
 
-rows.py      the table, and the line that is printed when a row is known
+rows.py      the table's cells, and the line that is printed when a row is known
+table.py     lays them out for a terminal, with the widths from columns.py
+losses.py    a row's loss, with its total and its span
 headline.py  the verdict in one sentence
-remarks.py   what follows the table: findings, gaps, alerts and advice
+symptoms.py  what happened in one row, and which fixes are about it
+findings.py  the symptoms of all rows by their cause, each with its fix and cost
+remarks.py   what follows the findings: gaps, alerts and commands
 report.py    the `RunReport` that lays these out; page/assessment.py renders its page
 folder.py    completes the run's folder
 """

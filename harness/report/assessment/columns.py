@@ -8,8 +8,6 @@ from collections.abc import Sequence
 from itertools import product, zip_longest
 from typing import NamedTuple
 
-from splitbrain.harness.report.fault_costs import COLUMN_GAP
-
 MAX_CELL_LINES = 3
 _UNIT_SPACE = re.compile(r"(?<=\d) (?=s\b)")
 
@@ -21,11 +19,11 @@ class _Column(NamedTuple):
     heights: tuple[int, ...]
 
 
-def fit_columns(heading: Sequence[str], rows: Sequence[Sequence[str]], width: int) -> list[int] | None:
+def fit_columns(heading: Sequence[str], rows: Sequence[Sequence[str]], width: int, gap: str) -> list[int] | None:
     """Return the widths that give the fewest lines, or None if the table cannot be that narrow. Heading and first column never wrap."""
     first, *others = zip(heading, *rows, strict=True)
     first_width = max(map(len, first))
-    room = width - first_width - len(COLUMN_GAP) * len(others)
+    room = width - first_width - len(gap) * len(others)
     layouts = [layout for layout in product(*map(_list_forms, others)) if sum(column.width for column in layout) <= room]
     if not layouts:
         return None
@@ -33,11 +31,11 @@ def fit_columns(heading: Sequence[str], rows: Sequence[Sequence[str]], width: in
     return [first_width, *(column.width for column in best)]
 
 
-def align_cells(cells: Sequence[str], widths: Sequence[int]) -> list[str]:
+def align_cells(cells: Sequence[str], widths: Sequence[int], gap: str) -> list[str]:
     """Return the lines of one row."""
     first, *others = cells
     wrapped = [[first], *map(_wrap_cell, others, widths[1:])]
-    return [COLUMN_GAP.join(map(str.ljust, line, widths)).rstrip() for line in zip_longest(*wrapped, fillvalue="")]
+    return [gap.join(map(str.ljust, line, widths)).rstrip() for line in zip_longest(*wrapped, fillvalue="")]
 
 
 def _list_forms(column: Sequence[str]) -> list[_Column]:

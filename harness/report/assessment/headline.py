@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED
 from splitbrain.harness.check.assessment import lacks_only_time
@@ -13,11 +13,13 @@ from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.restarts import STAYS_DOWN
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.verdict import CUT_SHORT
+from splitbrain.harness.report.assessment.losses import format_share, rank_loss
 from splitbrain.harness.report.assessment.rows import (
     describe_service,
     explain_unpromised_loss,
     find_checker_fact,
     get_assessed,
+    has_two_primaries,
     list_played,
     waits_for_node,
 )
@@ -76,6 +78,8 @@ def _list_costs(results: Results, service: AssessedService) -> Iterator[str]:
     played = [row for row in results.assessment if row.service == service.name]
     yield from _describe_missing_starts(played)
     rows = [row for row in played if row.valid is True]
+    if split := sum(map(has_two_primaries, rows)):
+        yield f"it has two primaries at once in {format_count(split, 'failure')} that it passes"
     waiting = [row for row in rows if waits_for_node(row) and not row.stays_down]
     if service.nodes > 1 and service.no_takeover and any(get_expectation(row.failure) is Expectation.TAKEOVER for row in waiting):
         yield "nothing takes over from its primary"
@@ -118,6 +122,8 @@ def _describe_outcome(results: Results, service: AssessedService) -> str:
     if harms := _count_harms(results, rows):
         first, *others = harms.items()
         clauses = [f"{first[0]} in {first[1]} of {format_count(len(rows), 'failure')}", *(f"{harm} in {count}" for harm, count in others)]
+        if first[0] == HARMS[LOST_WRITE]:
+            clauses[0] += _describe_worst_loss(results, rows)
         if service.may_be_cache and first[0] == HARMS[LOST_WRITE]:
             clauses[0] += ", which matters only if it holds jobs or other lasting data"
         return ", and ".join(clauses)
@@ -127,8 +133,18 @@ def _describe_outcome(results: Results, service: AssessedService) -> str:
     if EPISODES in missing or any(row.valid == "unknown" and not lacks_only_time(row) for row in episodes):
         return f"has no verdict under combined faults; it {outcome}"
     if not rows and any(row.valid is True for row in episodes):
-        return "passed the episodes, but got none of the ordinary failures"
+        return "passed the combined faults, but got none of the ordinary failures"
     return outcome
+
+
+def _describe_worst_loss(results: Results, rows: Sequence[AssessedRow]) -> str:
+    """Return a suffix with the worst loss that fails a row, or "" if none was counted."""
+    losing = [row for row in rows if row.lost and any(finding.type == LOST_WRITE and finding.fails for finding in row.findings)]
+    if not losing:
+        return ""
+    worst = max(losing, key=lambda row: rank_loss(row, results.parts[row.part]))
+    share = format_share(worst, results.parts[worst.part])
+    return f" (at worst {share})" if len(losing) > 1 else f" ({share} lost)"
 
 
 def _describe_passed_rows(results: Results, rows: Sequence[AssessedRow], missing: int, service: AssessedService) -> str:
@@ -157,17 +173,19 @@ def _count_harms(results: Results, rows: Sequence[AssessedRow]) -> dict[str, int
     counts = dict.fromkeys([*HARMS.values(), OTHER_HARM], 0)
     for row in rows:
         if row.valid is False:
-            for harm in _list_harms(row, results.parts[row.part]):
+            failing = [finding.type for finding in row.findings if finding.fails]
+            for harm in name_harms(failing, row, results.parts[row.part]):
                 counts[harm] += 1
     return {harm: count for harm, count in counts.items() if count}
 
 
-def _list_harms(row: AssessedRow, part: Results) -> set[str]:
-    types = {finding.type for finding in row.findings if finding.fails}
+def name_harms(failing: Collection[str], row: AssessedRow, part: Results) -> list[str]:
+    """Return what a service does that has these types of finding in a row, as in `loses writes`. The worst comes first."""
+    types = set(failing)
     if LOST_WRITE in types and has_lost_only_unacknowledged(part):
         types = types - {LOST_WRITE} | {"G1a"}
     elif LOST_WRITE in types and row.lost == 0:  # some node still has each write
         types = types - {LOST_WRITE} | {"replicas-differ"}
     if LOST_WRITE in types:  # a loss also shows as other anomalies
         types &= {LOST_WRITE, CRASH, NOT_RECOVERED, NO_FAILOVER, *OUTAGE_TYPES}
-    return {HARMS[type_] for type_ in types if type_ in HARMS} or {OTHER_HARM}
+    return list(dict.fromkeys(harm for type_, harm in HARMS.items() if type_ in types)) or [OTHER_HARM]

@@ -1,4 +1,4 @@
-"""Writes what follows an assessment's table, as labelled and unescaped lines: findings, gaps, alerts and advice."""
+"""Writes what an assessment says besides its table and findings, as labelled and unescaped lines: gaps, alerts and commands."""
 
 from __future__ import annotations
 
@@ -14,16 +14,14 @@ from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost,
 from splitbrain.harness.check.assessment import lacks_only_time
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
-from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED
 from splitbrain.harness.core.fix_steps import STEPS_LABEL, format_steps
+from splitbrain.harness.core.fixes import Override
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.protocols.points import PLACES
-from splitbrain.harness.core.restarts import STAYS_DOWN
 from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.report.assessment.findings import CLIENT_FIX_LABEL, COST_LABEL, UNKNOWN_COST, locate_action
 from splitbrain.harness.report.assessment.rows import (
     describe_absence,
-    describe_broken_nodes,
-    describe_part,
     explain_unpromised_loss,
     format_seconds,
     get_assessed,
@@ -37,36 +35,36 @@ from splitbrain.harness.report.fault_costs import describe_accepted_loss
 from splitbrain.harness.report.headline import REST_LABEL
 from splitbrain.harness.report.outline import Part
 from splitbrain.harness.report.summary import COPY_LABEL, NEXT_STEP_LABEL, SHOWN_ELSEWHERE, describe_standing, describe_system
-from splitbrain.harness.report.violations import describe_types, find_losing_fault, rank_violations
 from splitbrain.harness.store.accepted_rows import LOST_WRITE, OUTAGE_TYPES
 from splitbrain.harness.store.assessed_rows import AssessedRow, RowFinding
 from splitbrain.harness.store.assessment import EPISODES
 from splitbrain.harness.store.results import Results
 
 ACCEPT_LABEL = "to accept"
-ACCEPT_HINT = "# put these lines into a file and add --accept FILE; a bound is optional"
+ACCEPT_HINT = "# to live with these, put them in a file; add --accept FILE"
 BOUND_FACTOR = 2  # a suggested bound leaves room for the differences between runs
 MIN_BOUND_S = 2
 MAX_CLAUSES = 3
 
 
-def describe_findings(results: Results) -> Iterator[Part]:
-    """Yield what explains the table's rows."""
-    assessed = get_assessed(results)
-    yield "found", _collect(results, _describe_violations)
+def describe_undecided(results: Results) -> Iterator[Part]:
+    """Yield why rows have no verdict."""
     yield "undecided", _collect(results, _describe_doubts)
+
+
+def describe_scope(results: Results) -> Iterator[Part]:
+    """Yield what qualifies the table's rows, and what they leave out."""
+    assessed = get_assessed(results)
     yield REST_LABEL, _collect(results, _describe_remarks)
     yield "accepted", _collect(results, _describe_accepted)
-    yield "not promised", _collect(results, _describe_unpromised)
+    yield "allowed loss", _collect(results, _describe_unpromised)
     caches = [service for service in assessed.services if service.cache]
     yield "cache", [f"{cache.name} has {cache.cache}, so its losses fail nothing; with --max-loss 0s they do" for cache in caches]
     yield "failover", _describe_takeovers(results)
-    yield "stays down", _collect(results, _describe_left_down)
     yield "shutdown", _collect(results, lambda row, own: own.coverage.get("forced_stops", ()))
-    yield "known risk", [*_collect(results, lambda row, own: _describe_risks(results, row)), *_describe_standing_risks(results)]
     yield "not played", _describe_omissions(results)
     yield "not tested", _describe_untested(results)
-    yield "episodes", list(_describe_episodes(results))
+    yield "combinations", list(_describe_episodes(results))
     if results.valid is not False:
         yield "tested", list(dict.fromkeys(describe_system(results.parts[row.part]) for row in list_played(results)))
     yield "scope", _collect_standing(results, "scope")
@@ -79,7 +77,6 @@ def describe_alerts(results: Results) -> Iterator[Part]:
     yield "left broken", [_describe_broken_containers(results)]
     yield "left behind", [*_label_by_part(results, results.left_behind), *_collect_standing(results, "left behind")]
     yield "your data", _collect_standing(results, "your data")
-    yield "two primaries", _collect(results, _describe_lasting_primaries)
     yield "warning", _label_by_part(results, [*results.warnings, *results.incomplete])
 
 
@@ -101,25 +98,38 @@ def _name_by_service(text: str, part: Results) -> str:
 
 
 def describe_advice(results: Results) -> Iterator[Part]:
-    """Yield the fixes, how to try them, and how to accept the findings instead."""
+    """Yield how to apply and try the fixes, and how to accept the findings instead."""
     rows = list_played(results)
     failed = [row for row in rows if row.valid is False]
-    yield "fix", _collect(results, lambda row, own: _describe_fixes(results, row, own))
-    yield "cure", _collect(results, lambda row, own: _describe_cures(results, row))
     override = get_assessed(results).override
     if override is not None and (failed or any(row.risks or row.cures for row in rows)):
-        advised = {fix.action for fix in (*results.fixes, *results.cures)}
-        further = [f"{override.file} has this too: {action}" for action in override.applied if action not in advised]
-        further += [_add_obstacle(results, action, action) for action in override.unapplied if action not in advised]
-        yield "further fix", further
+        yield from _describe_further_fixes(results, override)
         yield "caution", override.cautions
         yield STEPS_LABEL, format_steps(override.steps, override.compose)
         yield "try the fix", [_quote_command(override.command)]
+        yield "its options", list(_explain_client_options(results, override.command))
     hints = [reason.hint for row in rows if not lacks_only_time(row) for reason in row.reasons]
     yield NEXT_STEP_LABEL, list(dict.fromkeys(hints))
     yield COPY_LABEL, _collect_standing(results, COPY_LABEL)[:1]
     if lines := [line for row in failed for line in list_accept_lines(row, results.parts[row.part])]:
         yield ACCEPT_LABEL, [*lines, ACCEPT_HINT]
+
+
+def _describe_further_fixes(results: Results, override: Override) -> Iterator[Part]:
+    """Yield the settings that would lose the same writes once the fixes are made, unless a finding has them."""
+    advised = {fix.action for row in list_played(results) for fix in (*row.cures, *row.risks)}
+    advised.update(fix.action for fix in results.fixes)
+    for action in (*override.applied, *override.unapplied):
+        if action not in advised:
+            yield "further fix", [f"{action}{locate_action(action, override)}"]
+            yield COST_LABEL, [override.costs.get(action, UNKNOWN_COST)]
+
+
+def _explain_client_options(results: Results, command: str) -> Iterator[str]:
+    """Say what the options of the clients' fixes are for, since the user cannot put them into any project."""
+    options = dict.fromkeys(option for fix in (*results.fixes, *results.cures) if fix.client for option in fix.options)
+    if used := [f"-o {option}" for option in options if option in command]:
+        yield f"with {' '.join(used)}, the test's own clients behave as under `{CLIENT_FIX_LABEL}`; you must still change yours"
 
 
 def _collect(results: Results, describe: Callable[[AssessedRow, Results], Iterable[str]]) -> list[str]:
@@ -159,33 +169,6 @@ def _label_by_part(results: Results, sentences: Iterable[str]) -> list[str]:
     return list(dict.fromkeys(labelled))
 
 
-def _describe_violations(row: AssessedRow, own: Results) -> list[str]:
-    """Return the sentences on what makes a row invalid; none for another row."""
-    if row.valid is not False:
-        return []
-    types = list(dict.fromkeys(finding.type for finding in row.findings if finding.fails))
-    others = [type_ for type_ in types if type_ != NOT_RECOVERED]
-    sentences = describe_broken_nodes(own) if NOT_RECOVERED in types else []
-    if not types:
-        sentences = [describe_part(own)]
-    elif others:
-        # The sentences must not be about what is accepted.
-        is_loss_excused = any(finding.type == LOST_WRITE and not finding.fails for finding in row.findings)
-        failing = replace(own, broken=others, at_end=[] if is_loss_excused else own.at_end)
-        sentences.insert(0, _describe_beyond_table(row, failing))
-    return [*sentences, *(f"worse than accepted: {finding.exceeds}" for finding in row.findings if finding.exceeds)]
-
-
-def _describe_beyond_table(row: AssessedRow, own: Results) -> str:
-    """Describe a part's violations, except for a plain loss, of which its row says all."""
-    violations = rank_violations(own)
-    sentences = [*violations.sentences, *describe_types(own, violations.other_types, most=0)]
-    is_qualified = "defect" in own.tested or any(reason.code == LOSS_NOT_ACCEPTED for reason in own.reasons)
-    if row.failure != EPISODES and find_losing_fault(own) is not None and not is_qualified:
-        del sentences[0]
-    return "; ".join(filter(None, sentences))
-
-
 def _describe_doubts(row: AssessedRow, own: Results) -> list[str]:
     """Return why a row has no verdict. Remarks that a valid row may have too would bury that."""
     if lacks_only_time(row):
@@ -209,35 +192,7 @@ def _describe_accepted(row: AssessedRow, own: Results) -> Iterator[str]:
 
 def _describe_unpromised(row: AssessedRow, own: Results) -> Iterator[str]:
     if explain_unpromised_loss(own) and not any(finding.is_cache_loss for finding in row.findings):
-        yield "this loss fails nothing; with --max-loss 0s it does, and the verdict names the fix"
-
-
-def _describe_risks(results: Results, row: AssessedRow) -> list[str]:
-    """Describe a row's risks, without the advice that the fixes give anyway."""
-    advised = {fix.action for fix in results.fixes}
-    return [risk.says if risk.action in advised else risk.describe() for risk in row.risks]
-
-
-def _describe_standing_risks(results: Results) -> list[str]:
-    """Describe each risk that no row can provoke once, in the words of the first run that has found it."""
-    sentences: dict[tuple[str, str], str] = {}
-    for row in list_played(results):
-        own = results.parts[row.part]
-        for risk in own.standing_risks:
-            sentences.setdefault((row.service, risk.action), _add_service(results, row.service, label_nodes(risk.describe(), own.names)))
-    return list(sentences.values())
-
-
-def _describe_left_down(row: AssessedRow, own: Results) -> list[str]:
-    if not row.left_down or any(finding.type == STAYS_DOWN for finding in row.findings):  # that has its own sentence
-        return []
-    return [f"Docker would not start {', '.join(row.left_down)} again, so Splitbrain did"]
-
-
-def _describe_cures(results: Results, row: AssessedRow) -> list[str]:
-    """Describe a row's cures, except those that a finding needs anyway."""
-    advised = {fix.action for fix in results.fixes}
-    return [_add_obstacle(results, cure.action, cure.describe()) for cure in row.cures if cure.action not in advised]
+        yield "nothing promises to keep these writes; --max-loss 0s makes their loss a finding, with its fix"
 
 
 def _describe_omissions(results: Results) -> list[str]:
@@ -258,11 +213,6 @@ def _describe_untested(results: Results) -> list[str]:
     for service in get_assessed(results).untested:
         names.setdefault(service.why, []).append(service.name)
     return [f"{', '.join(services)}: {why}" for why, services in names.items()]
-
-
-def _describe_lasting_primaries(row: AssessedRow, own: Results) -> list[str]:
-    lasting = [period for period in own.several_primaries if period.to_s is None]
-    return [f"{' and '.join(period.nodes)} still claimed to be primary at the end" for period in lasting]
 
 
 def _describe_takeovers(results: Results) -> list[str]:
@@ -301,7 +251,7 @@ def _describe_episodes(results: Results) -> Iterator[str]:
         facts = results.parts[row.part].coverage.get("episodes") or {}
         played = set(facts.get("played", ()))
         total = len({*played, *facts.get("unplayed", ()), *facts.get("left_out", ())})
-        sentence = f"{row.service} then got {len(played)} of {total} episodes of combined faults"
+        sentence = f"{row.service} then got {len(played)} of {total} combinations of faults"
         if lacks_only_time(row):
             sentence += ", which found nothing, but were too short for a verdict"
         elif row.valid is True and not row.findings:
@@ -314,24 +264,9 @@ def _describe_episodes(results: Results) -> Iterator[str]:
             yield f"{row.service}: {places}"
         else:
             yield from (f"{row.service}: {each.says}: {each.step}" for each in own.unreached if each.code == PLACES)
-    yield from (f"{part.service}: {describe_absence(part)}" for part in assessed.not_played if part.failure == EPISODES)
-
-
-def _describe_fixes(results: Results, row: AssessedRow, own: Results) -> Iterator[str]:
-    if row.valid is not False:
-        return
-    if not own.fixes:
-        reason = rank_violations(own).reason
-        yield reason.hint if reason is not None and reason.hint else "no setting is known to fix this"
-    for fix in own.fixes:
-        yield _add_obstacle(results, fix.action, fix.describe())
-
-
-def _add_obstacle(results: Results, action: str, advice: str) -> str:
-    """Add to the advice why its action is not in the override, if it is not."""
-    override = get_assessed(results).override
-    why = override.unapplied.get(action) if override is not None else None
-    return f"{advice}. Not in the override, since {why}" if why else advice
+    for part in assessed.not_played:
+        if part.failure == EPISODES:
+            yield f"several faults at once on {part.service}: {describe_absence(part)}"
 
 
 def _quote_command(command: str) -> str:

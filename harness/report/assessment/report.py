@@ -12,11 +12,13 @@ from splitbrain.harness.check.assessment import lacks_only_time
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report import brief, summary
 from splitbrain.harness.report.assessment import remarks
+from splitbrain.harness.report.assessment.findings import COST_LABEL, FIX_LABELS, tell_findings
 from splitbrain.harness.report.assessment.headline import write_headline
-from splitbrain.harness.report.assessment.rows import describe_absence, describe_figures, format_table, get_assessed, list_played, name_row
+from splitbrain.harness.report.assessment.rows import describe_absence, describe_figures, get_assessed, list_played, name_row
+from splitbrain.harness.report.assessment.table import format_table
 from splitbrain.harness.report.failures import isolate_failure, write_files
 from splitbrain.harness.report.markdown import format_markdown_page
-from splitbrain.harness.report.outline import Part, ReportedCase, escape_parts
+from splitbrain.harness.report.outline import NUMBERED_LABELS, Part, ReportedCase, escape_parts
 from splitbrain.harness.report.run_report import HistoryReport, RunReport
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, PARTS_FOLDER, link_part_files, locate_part
@@ -44,8 +46,14 @@ class AssessmentReport(RunReport):
         def describe_table(results: Results) -> Iterator[Part]:
             yield summary.TABLE_LABEL, format_table(results, width - len(summary.TABLE_INDENT))
 
+        def describe_findings(results: Results) -> Iterator[Part]:
+            for finding in tell_findings(results):
+                yield finding.label, [finding.title]
+                yield from finding.parts
+
+        writers = (describe_table, remarks.describe_undecided, describe_findings)
         parts: list[Part] = [(self.results.label, [self.describe_headline()])]
-        for describe in (describe_table, remarks.describe_findings, remarks.describe_alerts, remarks.describe_advice):
+        for describe in (*writers, remarks.describe_scope, remarks.describe_alerts, remarks.describe_advice):
             with isolate_failure("a line of the summary", self.results.path) as failed:
                 parts.extend(describe(self.results))
             parts.append(("warning", failed))
@@ -55,7 +63,15 @@ class AssessmentReport(RunReport):
         return self.list_parts(summary.get_output_width())
 
     def format_summary(self, width: int = summary.WIDTH) -> list[str]:
-        return [line for label, text in self.list_parts(width) for line in summary.wrap_paragraph(label, text, width)]
+        lines: list[str] = []
+        previous = ""
+        for label, text in self.list_parts(width):
+            has_left_finding = previous == COST_LABEL and label not in FIX_LABELS
+            if label.startswith(NUMBERED_LABELS) or has_left_finding:
+                lines.append("")
+            lines += summary.wrap_paragraph(label, text, width)
+            previous = label
+        return lines
 
     def format(self, in_full: bool = False) -> str:
         """Return the summary, in which no line is optional, and with `in_full` the details."""

@@ -1,24 +1,21 @@
-"""Formats the rows of an assessment: the table, and the line that is printed when a row is known."""
+"""Words the rows of an assessment: the cells of the table, and the line that is printed when a row is known."""
 
 from __future__ import annotations
 
-import textwrap
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost, has_lost_first_writes
+from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost
 from splitbrain.harness.check.assessment import lacks_only_time
-from splitbrain.harness.check.losses.write_account import may_hide_loss
-from splitbrain.harness.core.durations import format_upper_bound
 from splitbrain.harness.core.failures import get_expectation, list_failure_names
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.fault_costs import LOSS_UNPROMISED
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
-from splitbrain.harness.report.assessment.columns import align_cells, fit_columns
-from splitbrain.harness.report.fault_costs import COLUMN_GAP, MAX_UNSTATED_PRECISION_S, NOTHING, describe_accepted_loss
+from splitbrain.harness.report.assessment.losses import format_loss_cell
+from splitbrain.harness.report.fault_costs import MAX_UNSTATED_PRECISION_S, describe_accepted_loss
 from splitbrain.harness.report.summary import describe_headline
 from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, AssessedService, Part
@@ -26,17 +23,22 @@ from splitbrain.harness.store.results import Results
 
 HEADING = ("failure", "writes down", "lost writes", "anomalies", "recovered", "verdict")
 UNTIL_BACK, WHILE_IT_LASTS, STAYS_DOWN = "until it is back", "while it lasts", "stays down"
-NO_ANOMALY = "none"
-REPLICAS_DIFFER = "replicas-differ"
+NO_ANOMALY, READS_UNTESTED = "none", "reads untested"
+BY_HAND, NOT_TIMED = "by hand", "not timed"
+REPLICAS_DIFFER, STALE_READ = "replicas-differ", "stale-read"
 
 
 class TableRow(NamedTuple):
-    """A line of the table, escaped. One that was not played has no `cells`, and says `why`. `style` is its class on the page."""
+    """A line of the table, escaped. One that was not played has no `cells`, and says `why`. `style` is its class on the page.
+
+    `allowed_stale_s` is the age of its stalest read, if that is its only anomaly and breaks no promise.
+    """
 
     says: str
     cells: Sequence[str]
     style: str
     why: str = ""
+    allowed_stale_s: float | None = None
 
 
 def get_assessed(results: Results) -> Assessed:
@@ -52,7 +54,7 @@ def list_played(results: Results) -> list[AssessedRow]:
 
 def name_row(results: Results, row: AssessedRow | Part) -> str:
     """Return the failure as a clause, with its service if there are several."""
-    says = "the episodes" if row.failure == EPISODES else row.says
+    says = "combined faults" if row.failure == EPISODES else row.says
     return f"{row.service}: {says}" if len(get_assessed(results).services) > 1 else says
 
 
@@ -94,13 +96,16 @@ def describe_absence(part: Part) -> str:
 
 def describe_figures(results: Results, row: AssessedRow) -> str:
     """Return a row's verdict and figures without the table's heading."""
-    return _describe_cells(_list_cells(row, results.parts[row.part]))
+    return describe_cells(_list_cells(row, results.parts[row.part]))
 
 
-def _describe_cells(cells: Sequence[str]) -> str:
+def describe_cells(cells: Sequence[str]) -> str:
     *figures, verdict = cells
-    titled = [f"{title}: {cell}" for title, cell in zip(HEADING[1:], figures, strict=False) if cell not in (NOTHING, NO_ANOMALY)]
-    return f"{verdict} ({'; '.join(titled)})"
+    titled = dict(zip(HEADING[1:], figures, strict=False))
+    if titled["anomalies"] in (NO_ANOMALY, READS_UNTESTED):
+        del titled["anomalies"]
+    shown = [f"{title}: {cell}" for title, cell in titled.items() if cell != NOT_TIMED]
+    return f"{verdict} ({'; '.join(shown)})"
 
 
 def list_table_rows(results: Results, service: AssessedService) -> Iterator[TableRow]:
@@ -115,12 +120,20 @@ def list_table_rows(results: Results, service: AssessedService) -> Iterator[Tabl
     for failure in dict.fromkeys([*list_failure_names(), *played, *absent]):
         if row := played.get(failure):
             cells = [escape_line(cell) for cell in _list_cells(row, results.parts[row.part])]
-            yield TableRow(escape_line(row.says), cells, choose_style(row))
+            yield TableRow(escape_line(row.says), cells, choose_style(row), allowed_stale_s=_find_allowed_staleness(row))
             reason_above = ""
         elif part := absent.get(failure):
             why = describe_absence(replace(part, not_played="as above") if part.not_played == reason_above else part)
             yield TableRow(escape_line(part.says), (), "unknown", escape_line(why))
             reason_above = part.not_played
+
+
+def _find_allowed_staleness(row: AssessedRow) -> float | None:
+    if not row.stale_reads or has_two_primaries(row):
+        return None
+    if any(finding.type in (STALE_READ, REPLICAS_DIFFER) for finding in row.findings):
+        return None
+    return row.stale_s
 
 
 def list_table_cells(results: Results) -> list[list[str]]:
@@ -133,37 +146,17 @@ def choose_style(row: AssessedRow) -> str:
     if row.valid is False:
         return "invalid"
     has_cost = row.findings or row.risks or row.left_down or row.cures
-    has_anomaly = row.two_primaries_s or row.two_primaries_remain or row.stale_reads
+    has_anomaly = has_two_primaries(row) or row.stale_reads
     return "valid" if row.valid is True and not has_cost and not has_anomaly else "unknown"
 
 
-def format_table(results: Results, width: int) -> list[str]:
-    """Return the aligned table. If it is too wide even with wrapped cells, each row's figures stand below its failure."""
-    tables = [(service, list(list_table_rows(results, service))) for service in get_assessed(results).services]
-    indent = "  " if len(tables) > 1 else ""
-    no_cells = [""] * (len(HEADING) - 1)
-    widths = fit_columns(HEADING, [[indent + row.says, *(row.cells or no_cells)] for _, rows in tables for row in rows], width)
-    lines = align_cells(HEADING, widths) if widths else []
-    for service, rows in tables:
-        if len(tables) > 1:
-            lines += textwrap.wrap(escape_line(describe_service(service)), width)
-        for row in rows:
-            says = indent + row.says
-            if not widths:
-                lines += [says, *_wrap(row.why or _describe_cells(row.cells), indent + "  ", width)]
-            elif row.why:
-                lines += _wrap(row.why, says.ljust(widths[0]) + COLUMN_GAP, width)
-            else:
-                lines += align_cells([says, *row.cells], widths)
-    return lines
-
-
-def _wrap(text: str, prefix: str, width: int) -> list[str]:
-    return textwrap.wrap(text, width, initial_indent=prefix, subsequent_indent=" " * len(prefix), break_on_hyphens=False)
+def has_two_primaries(row: AssessedRow) -> bool:
+    """Return whether two nodes claimed one role at any time."""
+    return bool(row.two_primaries_s) or row.two_primaries_remain
 
 
 def _list_cells(row: AssessedRow, own: Results) -> list[str]:
-    figures = [_format_downtime(row, own), _format_loss(row, own), _format_anomalies(row), _format_recovery(row, own)]
+    figures = [_format_downtime(row, own), format_loss_cell(row, own), _format_anomalies(row), _format_recovery(row, own)]
     return [*figures, format_row_verdict(row, own)]
 
 
@@ -184,6 +177,10 @@ def _format_downtime(row: AssessedRow, own: Results) -> str:
     if row.stays_down:
         return STAYS_DOWN
     outage = cost.writes
+    if not outage.down_s and has_two_primaries(row):  # "0 s" would look like the best of outcomes
+        return "no (split brain)"
+    if not outage.down_s and row.lost:
+        return "no (writes lost)"
     text = format_seconds(outage.down_s)
     if not outage.ended:
         text = f"to the end (over {text})"
@@ -200,39 +197,22 @@ def _format_downtime(row: AssessedRow, own: Results) -> str:
     return text
 
 
-def _format_loss(row: AssessedRow, own: Results) -> str:
-    if row.lost is None:
-        return "unknown"
-    text = f"{row.lost:,}"
-    if any(map(may_hide_loss, own.at_end)):
-        text += " or more"
-    if any(counts.on_no_node and counts.of == "keys" for counts in own.at_end):  # only the last write of each can be missed
-        text += " keys"
-    if has_lost_first_writes(own):
-        text += ", even the oldest"
-    elif row.loss_s:
-        text += f", over {format_upper_bound(row.loss_s).removesuffix('.0')} s"
-    if partly := sum(counts.on_some_nodes for counts in own.at_end):
-        text += f"; some nodes lack {partly:,}"
-    return f"{text}, but at risk" if row.risks else text
-
-
 def _format_anomalies(row: AssessedRow) -> str:
     anomalies = []
     if row.two_primaries_remain:
         anomalies.append("two primaries to the end")
     elif row.two_primaries_s:
-        anomalies.append(f"two primaries for {_format_brief_time(row.two_primaries_s)}")
+        anomalies.append(f"two primaries for {format_brief_time(row.two_primaries_s)}")
     if row.stale_reads and row.stale_s is not None:
-        anomalies.append(f"reads {_format_brief_time(row.stale_s)} stale")
+        anomalies.append(f"reads {format_brief_time(row.stale_s)} stale")
     if any(finding.type == REPLICAS_DIFFER for finding in row.findings):
         anomalies.append("replicas differ")
     if anomalies:
         return ", ".join(anomalies)
-    return NOTHING if row.stale_reads is None else NO_ANOMALY
+    return READS_UNTESTED if row.stale_reads is None else NO_ANOMALY
 
 
-def _format_brief_time(seconds: float) -> str:
+def format_brief_time(seconds: float) -> str:
     """Format the time of something that did occur, so never as 0."""
     return format_seconds(max(seconds, 0.1))
 
@@ -244,9 +224,9 @@ def _format_recovery(row: AssessedRow, own: Results) -> str:
         return f"never: {format_count(len(row.not_recovered), 'node')}"
     if NOT_RECOVERED in own.broken:
         return "no"
-    if row.recovered_s is None:
-        return NOTHING
-    return f"by Splitbrain, {format_seconds(row.recovered_s)}" if row.left_down else format_seconds(row.recovered_s)
+    if row.left_down:  # the time would count from Splitbrain's start of them
+        return BY_HAND
+    return NOT_TIMED if row.recovered_s is None else format_seconds(row.recovered_s)
 
 
 def explain_unpromised_loss(own: Results) -> str:
@@ -265,14 +245,14 @@ def format_row_verdict(row: AssessedRow, own: Results) -> str:
     if row.valid is False:
         return "invalid"
     if row.valid is not True:
-        return "too short" if lacks_only_time(row) else "unknown"
+        return "too short to tell" if lacks_only_time(row) else "unknown"
     if row.findings and all(finding.is_cache_loss for finding in row.findings):
-        return "cache loss"
+        return "allowed in a cache"
     if explain_unpromised_loss(own):
-        return "not promised"
+        return "allowed loss"
     if any(finding.accepted for finding in row.findings) or describe_accepted_loss(own):
         return "accepted"
-    return "valid"
+    return "warning" if has_two_primaries(row) or row.left_down else "valid"
 
 
 def format_seconds(seconds: float) -> str:

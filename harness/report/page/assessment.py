@@ -10,6 +10,7 @@ from typing import Any
 from splitbrain.harness.check.jobs.case import read_recorded_case
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report.assessment import remarks, rows
+from splitbrain.harness.report.assessment.findings import ToldFinding, tell_findings
 from splitbrain.harness.report.assessment.headline import write_headline
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.outline import escape_parts
@@ -28,8 +29,9 @@ def render_assessment(results: Results, check_options: Sequence[str] = ()) -> st
         "headline": write_headline(results),
         "heading": rows.HEADING,
         "tables": [(escape_line(rows.describe_service(each)), list(rows.list_table_rows(results, each))) for each in assessed.services],
-        "findings": escape_parts(remarks.describe_findings(results)),
-        "alerts": escape_parts(remarks.describe_alerts(results)),
+        "findings": [_prepare_finding(finding) for finding in tell_findings(results)],
+        "scope": escape_parts(remarks.describe_scope(results)),
+        "alerts": escape_parts([*remarks.describe_undecided(results), *remarks.describe_alerts(results)]),
         "advice": escape_parts(remarks.describe_advice(results)),
         "played": [_prepare_part(results, row, check_options) for row in played],
         "notes": [escape_line(note) for note in results.notes],
@@ -45,6 +47,11 @@ def render_assessment(results: Results, check_options: Sequence[str] = ()) -> st
         content["leading"] = ""
         content["alerts"] += escape_parts([("warning", failed)])
     return template.render()
+
+
+def _prepare_finding(finding: ToldFinding) -> dict[str, Any]:
+    style = "invalid" if finding.fails else "unknown"
+    return {"label": finding.label, "title": escape_line(finding.title), "style": style, "parts": escape_parts(finding.parts)}
 
 
 def _prepare_part(results: Results, row: AssessedRow, check_options: Sequence[str]) -> dict[str, Any]:

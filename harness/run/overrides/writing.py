@@ -38,7 +38,8 @@ def write_override(
     copy_plan, project, draft = plan, None, None
     written: list[EditedFix] = []
     client_options: list[str] = []
-    for fix, events in _list_fixes(parts):
+    fixes = list(_list_fixes(parts))
+    for fix, events in fixes:
         if fix.client:
             client_options += fix.options
             override.unapplied[fix.action] = "it is a change to the clients"
@@ -59,6 +60,7 @@ def write_override(
     if project is not None and override.file:
         files = [*copy_plan.compose_files, os.path.abspath(folder / override.file)]
         plan = msgspec.structs.replace(copy_plan, compose_files=files, profile=list(project.source.profiles))
+    override.costs = {fix.action: fix.cost for fix, _ in fixes if fix.cost}
     if override.file or client_options:
         override.command = format_command(plan, client_options, other_options)
     return override

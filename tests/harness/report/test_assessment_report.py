@@ -13,8 +13,10 @@ from splitbrain.harness.cli.stored_verdict import choose_history_run
 from splitbrain.harness.core.fix_steps import Step
 from splitbrain.harness.core.fixes import Fix, Override
 from splitbrain.harness.core.verdict import Primaries, Reason, Staleness
+from splitbrain.harness.report.assessment.findings import PROJECT_FIX_LABEL, WHY_LABEL
 from splitbrain.harness.report.assessment.folder import finish_folder
-from splitbrain.harness.report.assessment.rows import STAYS_DOWN, UNTIL_BACK, format_progress, format_table
+from splitbrain.harness.report.assessment.rows import BY_HAND, STAYS_DOWN, UNTIL_BACK, format_progress
+from splitbrain.harness.report.assessment.table import format_table
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.assessment import AssessedService, find_leading_part, write_assessment
 from testkit.harness.assessments import LOG_LINE, SAYS, SimulatedAssessment, simulate_failure, simulate_weak_cluster
@@ -42,7 +44,8 @@ def weak(tmp_path_factory):
 def test_the_table_comes_first_and_no_finding_hides_another(weak, capsys, command):
     code, out, err = run_cli(capsys, command, weak.folder.parent / "latest")
     assert (code, err) == (1, "")
-    assert [line.strip().split("   ")[0] for line in out.splitlines()[2:6]] == PLAYED
+    table = out.partition("  failure ")[2].splitlines()[1:5]
+    assert out.index("  failure ") < out.index("finding 1") and [line.strip().split("  ")[0] for line in table] == PLAYED
     assert LOG_LINE in out and "it could destroy existing data" in out
 
 
@@ -160,7 +163,7 @@ def test_a_row_without_a_loss_names_the_risk_of_its_own_failure(tmp_path):
         assessment.play(failure, run=simulate_failure(failure).emit(1, "risks", found=[{"risk": risk, "client": False, "nodes": ["n1"]}]))
     results = finish(assessment)
     assert [(row.valid, len(row.risks)) for row in results.assessment] == [(True, 0), (True, 1)]
-    assert risk["says"] in dict(make_report(results).list_parts())["known risk"]
+    assert risk["says"] in dict(make_report(results).list_parts())[WHY_LABEL]
 
 
 def test_an_overloaded_machine_is_one_warning(tmp_path):
@@ -174,11 +177,12 @@ def test_an_overloaded_machine_is_one_warning(tmp_path):
 def test_a_fix_comes_with_its_caution_and_one_command(tmp_path):
     assessment = SimulatedAssessment(tmp_path).play("power-cut", lost=(3, 5), down_s=8)
     (own,) = assessment.parts.values()
-    own.fixes = [Fix("appendonly is no", "Set it"), Fix("clients do not wait", "Use WAIT")]
+    own.fixes = [Fix("appendonly is no", "Set it"), Fix("nothing waits", "Set that")]
     command = "splitbrain run --compose a.yaml,fix.yaml; echo more"
-    assessment.record.override = Override("fix.yaml", command, ["Set it"], {"Use WAIT": "it is the clients'"}, ["enable it first"])
+    assessment.record.override = Override("fix.yaml", command, ["Set it"], {"Set that": "it is stored"}, ["enable it first"])
     parts = dict(make_report(finish(assessment)).list_parts())
-    assert all(text in parts["fix"] for text in ("Set it", "Use WAIT", "it is the clients'"))
+    fixes = [text for label, text in make_report(finish(assessment)).list_parts() if label == PROJECT_FIX_LABEL]
+    assert ["fix.yaml" in fix for fix in fixes] == [True, False] and "it is stored" in fixes[1]
     assert parts["caution"] == "enable it first"
     assert ";" not in list(shlex.shlex(parts["try the fix"], posix=True, punctuation_chars=True))
 
@@ -230,7 +234,7 @@ def test_a_server_that_docker_would_not_start_has_not_simply_recovered(tmp_path)
     assert [row.stays_down for row in results.assessment] == [True, False]  # the other two might serve after a power cut
     kill, power_cut = (format_progress(results, part) for part in assessment.record.parts)
     assert STAYS_DOWN in kill and STAYS_DOWN not in power_cut
-    assert "Splitbrain" in kill and "Splitbrain" in power_cut
+    assert BY_HAND in kill and BY_HAND in power_cut
     report = make_report(results)
     assert STAYS_DOWN in report.describe_headline() and report.format_run().count("Set restart") == 1
 

@@ -1,0 +1,196 @@
+"""Groups the symptoms of all rows by their cause, and tells each cause once: what happened, why, the fix, and its cost.
+
+Symptoms have one cause if they have the same fix. Fixes that explain exactly the same symptoms share a finding.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from splitbrain.harness.core.fixes import Fix, Override
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.report.assessment.headline import name_harms
+from splitbrain.harness.report.assessment.losses import rank_loss
+from splitbrain.harness.report.assessment.rows import get_assessed, list_played
+from splitbrain.harness.report.assessment.symptoms import Harm, Symptom, list_symptoms
+from splitbrain.harness.report.outline import Part
+from splitbrain.harness.store.assessed_rows import AssessedRow
+from splitbrain.harness.store.assessment import EPISODES
+from splitbrain.harness.store.results import Results
+
+WHAT_LABEL, WHY_LABEL, COST_LABEL = "what happened", "why", "cost of fix"
+PROJECT_FIX_LABEL, CLIENT_FIX_LABEL, NO_FIX_LABEL = FIX_LABELS = "fix: project", "fix: clients", "fix"
+UNKNOWN_CAUSE = "none of the settings that Splitbrain reads explains it"
+UNKNOWN_FIX = "none is known; `splitbrain explain` shows the evidence"
+UNKNOWN_COST = "not known"
+NOT_PROVOKED = "nothing yet: none of the failures provokes this"
+WARNING_TITLES = {
+    Harm.LOSS: "loses writes",
+    Harm.SPLIT_BRAIN: "has two primaries at once",
+    Harm.LEFT_DOWN: "is not fully started again",
+    Harm.OUTAGE: "stops taking writes",
+    Harm.RISK: "is at risk of losing data",
+}
+
+
+class ToldFinding(NamedTuple):
+    """A finding in unescaped text. Its `label` is `finding N` if it makes the verdict invalid, and otherwise `warning N`."""
+
+    label: str
+    title: str
+    fails: bool
+    parts: list[Part]
+
+
+@dataclass
+class _Cause:
+    """Some symptoms of one service, and the fixes that they share. A risk that no row provokes has no symptoms."""
+
+    service: str
+    symptoms: list[Symptom]
+    fixes: list[Fix]
+
+    @property
+    def fails(self) -> bool:
+        return any(symptom.fails for symptom in self.symptoms)
+
+
+def tell_findings(results: Results) -> list[ToldFinding]:
+    """Return the findings, the worst first. Those that fail nothing follow as warnings."""
+    causes = _list_causes(results)
+    for cause in causes:
+        cause.symptoms.sort(key=lambda symptom: _rank(symptom, results), reverse=True)
+    causes.sort(key=lambda cause: [_rank(symptom, results) for symptom in cause.symptoms], reverse=True)
+    failing = [cause for cause in causes if cause.fails]
+    others = [cause for cause in causes if not cause.fails]
+    return [
+        *(_tell(f"finding {number}", cause, results) for number, cause in enumerate(failing, 1)),
+        *(_tell(f"warning {number}", cause, results) for number, cause in enumerate(others, 1)),
+    ]
+
+
+def _rank(symptom: Symptom, results: Results) -> tuple[float, ...]:
+    """Return a key that is greater for a worse symptom."""
+    row = symptom.row
+    size = rank_loss(row, results.parts[row.part]) if symptom.harm is Harm.LOSS else ()
+    return symptom.fails, -symptom.harm, *size
+
+
+def _list_causes(results: Results) -> list[_Cause]:
+    explained: dict[tuple[str, str], _Cause] = {}  # by service and action
+    unexplained: dict[tuple[str, Harm, str], _Cause] = {}  # by service, harm and hint
+    for row in list_played(results):
+        own = results.parts[row.part]
+        for symptom in list_symptoms(row, own):
+            symptom.says = label_nodes(symptom.says, own.names)
+            if not symptom.fixes:
+                unexplained.setdefault((row.service, symptom.harm, symptom.hint), _Cause(row.service, [], [])).symptoms.append(symptom)
+            for fix in symptom.fixes:
+                cause = explained.setdefault((row.service, fix.action), _Cause(row.service, [], []))
+                cause.fixes.append(_label_fix(fix, own))
+                if symptom not in cause.symptoms:
+                    cause.symptoms.append(symptom)
+    for row in list_played(results):
+        own = results.parts[row.part]
+        for risk in own.standing_risks:  # in the words of the first run that has found it
+            explained.setdefault((row.service, risk.action), _Cause(row.service, [], [_label_fix(risk, own)]))
+    return [*_merge_equal(list(explained.values())), *unexplained.values()]
+
+
+def _label_fix(fix: Fix, own: Results) -> Fix:
+    """Name the nodes as the fix's own part does. The action stays, since the override refers to it."""
+    return replace(fix, says=label_nodes(fix.says, own.names))
+
+
+def _merge_equal(causes: Sequence[_Cause]) -> list[_Cause]:
+    """Merge the causes of the same violations or costs. Mere risks stay apart, since nothing shows that they act together."""
+    merged: list[_Cause] = []
+    for cause in causes:
+        twins = (other for other in merged if _list_harmful(other) == _list_harmful(cause))
+        if _list_harmful(cause) and (twin := next(twins, None)) is not None:
+            twin.fixes += cause.fixes
+            twin.symptoms += [symptom for symptom in cause.symptoms if symptom not in twin.symptoms]
+        else:
+            merged.append(cause)
+    return merged
+
+
+def _list_harmful(cause: _Cause) -> list[Symptom]:
+    return [symptom for symptom in cause.symptoms if symptom.harm is not Harm.RISK]
+
+
+def _tell(label: str, cause: _Cause, results: Results) -> ToldFinding:
+    happened = list(_describe_symptoms(cause.symptoms)) or [NOT_PROVOKED]
+    advice = _advise(cause.fixes, get_assessed(results).override) if cause.fixes else _advise_without_fix(cause.symptoms[0])
+    return ToldFinding(label, _write_title(cause, results), cause.fails, [(WHAT_LABEL, happened), *advice])
+
+
+def _write_title(cause: _Cause, results: Results) -> str:
+    if not cause.symptoms:
+        return f"{cause.service} has a risky setting"
+    worst = cause.symptoms[0]
+    if worst.fails:
+        harm = " and ".join(name_harms(worst.types, worst.row, results.parts[worst.row.part]))
+    else:
+        harm = WARNING_TITLES.get(worst.harm, WARNING_TITLES[Harm.OUTAGE])
+    alike = [symptom for symptom in cause.symptoms if (symptom.harm, symptom.fails) == (worst.harm, worst.fails)]
+    occasion = _describe_occasion([worst.row]) if len(alike) == 1 else f"in {format_count(len(alike), 'failure')}"
+    return f"{cause.service} {harm} {occasion}"
+
+
+def _describe_symptoms(symptoms: Sequence[Symptom]) -> Iterator[str]:
+    """Yield each sentence once, after all the failures that it is about."""
+    if len(symptoms) == 1:  # the title has its failure
+        yield symptoms[0].says
+        return
+    rows_by_sentence: dict[str, list[AssessedRow]] = {}
+    for symptom in symptoms:
+        rows_by_sentence.setdefault(symptom.says, []).append(symptom.row)
+    for sentence, rows in rows_by_sentence.items():
+        yield f"{_describe_occasion(rows)}: {sentence}"
+
+
+def _describe_occasion(rows: Sequence[AssessedRow]) -> str:
+    clauses = [row.says for row in rows if row.failure != EPISODES]
+    occasions = [f"when {', or '.join(clauses)}"] if clauses else []
+    if len(clauses) < len(rows):
+        occasions.append("under combined faults")
+    return ", or ".join(occasions)
+
+
+def _advise(fixes: Sequence[Fix], override: Override | None) -> Iterator[Part]:
+    """Yield why it happened, and then each fix with its own cost: first those of the project, then those of the clients."""
+    yield WHY_LABEL, list(dict.fromkeys(fix.says for fix in fixes))
+    distinct = {fix.action: fix for fix in fixes}.values()
+    for fix in sorted(distinct, key=lambda fix: fix.client):
+        yield from _describe_fix(fix, override)
+
+
+def _describe_fix(fix: Fix, override: Override | None) -> Iterator[Part]:
+    """Yield who must change what, and what that costs."""
+    if fix.client:
+        yield CLIENT_FIX_LABEL, [fix.action]
+    else:
+        yield PROJECT_FIX_LABEL, [f"{fix.action}{locate_action(fix.action, override)}"]
+    yield COST_LABEL, [fix.cost or UNKNOWN_COST]  # earlier releases stored some fixes without one
+
+
+def locate_action(action: str, override: Override | None) -> str:
+    """Return a suffix that says whether the override makes a change, or why not."""
+    if override is None:
+        return ""
+    if action in override.applied:
+        return f". {override.file} has this change"
+    why = override.unapplied.get(action)
+    return f". You must do this yourself, since {why}" if why else ""
+
+
+def _advise_without_fix(symptom: Symptom) -> Iterator[Part]:
+    yield WHY_LABEL, [UNKNOWN_CAUSE]
+    yield NO_FIX_LABEL, [symptom.hint or UNKNOWN_FIX]
+    yield COST_LABEL, [UNKNOWN_COST]

@@ -1,0 +1,205 @@
+"""Says what happened in a row, as one *symptom* for each kind of harm, and gives each the fixes that are about that kind.
+
+A row can have several: a power cut may lose writes because of one setting, and leave a replica broken because of another.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from enum import IntEnum
+
+from msgspec.structs import replace
+
+from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED, TWO_PRIMARIES, has_lost_first_writes
+from splitbrain.harness.check.explanations.row_anomalies import DEPOSED_READS, REJOIN
+from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES
+from splitbrain.harness.check.remedies import addresses, repairs, restart_policies, retention, volumes
+from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED
+from splitbrain.harness.core.fixes import Fix
+from splitbrain.harness.core.protocols.failover_managers import NO_COORDINATOR, NO_FAILOVER
+from splitbrain.harness.core.restarts import STAYS_DOWN
+from splitbrain.harness.report.assessment.losses import format_share, format_span
+from splitbrain.harness.report.assessment.rows import (
+    REPLICAS_DIFFER,
+    STALE_READ,
+    describe_broken_nodes,
+    describe_part,
+    format_brief_time,
+    format_seconds,
+    has_two_primaries,
+)
+from splitbrain.harness.report.violations import describe_types, find_losing_fault, is_data_missing, rank_violations
+from splitbrain.harness.store.accepted_rows import LOST_WRITE, OUTAGE_TYPES
+from splitbrain.harness.store.assessed_rows import AssessedRow
+from splitbrain.harness.store.assessment import EPISODES
+from splitbrain.harness.store.results import Results
+
+
+class Harm(IntEnum):
+    """The kinds of symptom, the worst first."""
+
+    LOSS = 0
+    WRONG_ANSWERS = 1
+    BROKEN_NODE = 2
+    SPLIT_BRAIN = 3
+    LEFT_DOWN = 4
+    OUTAGE = 5
+    RISK = 6
+
+
+HARM_BY_TYPE = {
+    STALE_READ: Harm.WRONG_ANSWERS,
+    **dict.fromkeys((NOT_RECOVERED, CRASH, TWO_PRIMARIES, REPLICAS_DIFFER), Harm.BROKEN_NODE),
+    STAYS_DOWN: Harm.LEFT_DOWN,
+    **dict.fromkeys((NO_FAILOVER, "latency-too-high", *OUTAGE_TYPES), Harm.OUTAGE),
+}
+REPAIR_MECHANISMS = (repairs.RESTART, repairs.TORN_FILE, repairs.FULL_DISK, retention.RECYCLED_LOG, addresses.MECHANISM, REJOIN)
+HARM_BY_MECHANISM: dict[str, Harm] = {
+    **dict.fromkeys((*LOSS_RULES, volumes.MECHANISM), Harm.LOSS),
+    **dict.fromkeys(READ_RULES, Harm.WRONG_ANSWERS),
+    **dict.fromkeys(REPAIR_MECHANISMS, Harm.BROKEN_NODE),
+    restart_policies.MECHANISM: Harm.LEFT_DOWN,
+    **dict.fromkeys((NO_FAILOVER, NO_COORDINATOR), Harm.OUTAGE),
+}
+NO_HARM_YET = "no write was lost this time"
+SPLIT_BRAIN_FIX = replace(DEPOSED_READS, says="a primary that has been replaced does not know it at once, so its clients may read old data")
+
+
+@dataclass
+class Symptom:
+    """One kind of harm in one row.
+
+    says   what happened, as an unescaped clause
+    types  those of the row's findings that it covers; none if it fails nothing
+    hint   what its checker advises, for want of a fix
+    """
+
+    row: AssessedRow
+    harm: Harm
+    says: str
+    fails: bool = False
+    types: Sequence[str] = ()
+    fixes: list[Fix] = field(default_factory=list)
+    hint: str = ""
+
+
+def list_symptoms(row: AssessedRow, own: Results) -> list[Symptom]:
+    """Return all that a row's owner should act on, whether or not it fails the row."""
+    symptoms = _list_violations(row, own) if row.valid is False else []
+    if has_two_primaries(row):
+        _add_two_primaries(symptoms, row, own)
+    if row.left_down:
+        _find_or_add_cost(symptoms, Harm.LEFT_DOWN, row, own)
+    for cure in row.cures:
+        harm = HARM_BY_MECHANISM.get(cure.mechanism, Harm.LEFT_DOWN if row.left_down else Harm.OUTAGE)
+        _find_or_add_cost(symptoms, harm, row, own).fixes.append(cure)
+    if row.risks:
+        symptoms.append(Symptom(row, Harm.RISK, NO_HARM_YET, fixes=list(row.risks)))
+    return symptoms
+
+
+def _list_violations(row: AssessedRow, own: Results) -> list[Symptom]:
+    """Return the symptoms that make a row invalid, the worst first."""
+    is_loss_excused = any(finding.type == LOST_WRITE and not finding.fails for finding in row.findings)
+    # A loss also shows as other anomalies.
+    usual_harm = Harm.LOSS if is_data_missing(own) and not is_loss_excused else Harm.WRONG_ANSWERS
+    types_by_harm: dict[Harm, list[str]] = {}
+    for type_ in dict.fromkeys(finding.type for finding in row.findings if finding.fails):
+        types_by_harm.setdefault(HARM_BY_TYPE.get(type_, usual_harm), []).append(type_)
+    symptoms = [_make_violation(row, own, harm, types) for harm, types in sorted(types_by_harm.items())]
+    symptoms = symptoms or [Symptom(row, usual_harm, describe_part(own), fails=True)]
+    _share_fixes(symptoms, own.fixes)
+    return symptoms
+
+
+def _share_fixes(symptoms: Sequence[Symptom], fixes: Sequence[Fix]) -> None:
+    """Give each fix to the symptom of its kind. One without such a symptom goes to the worst that is still unexplained."""
+    for symptom in symptoms:
+        symptom.fixes = [fix for fix in fixes if HARM_BY_MECHANISM.get(fix.mechanism) is symptom.harm]
+    others = [fix for fix in fixes if not any(fix in symptom.fixes for symptom in symptoms)]
+    unexplained = [symptom for symptom in symptoms if not symptom.fixes]
+    (unexplained or symptoms)[0].fixes += others
+
+
+def _make_violation(row: AssessedRow, own: Results, harm: Harm, types: list[str]) -> Symptom:
+    others = [type_ for type_ in types if type_ != NOT_RECOVERED]
+    sentences, hint = [], ""
+    if others:
+        narrowed = _narrow_results(own, harm, others)
+        violations = rank_violations(narrowed)
+        sentences = [*violations.sentences, *describe_types(narrowed, violations.other_types, most=0)]
+        hint = violations.reason.hint if violations.reason is not None else ""
+    if harm is Harm.LOSS and row.lost:
+        sentences = _reword_loss(sentences, row, own)
+    if NOT_RECOVERED in types:
+        sentences += describe_broken_nodes(own)  # last, since they end with a quoted log line
+    excesses = [finding.exceeds for finding in row.findings if finding.exceeds and finding.type in types]
+    sentences += [f"worse than accepted: {excess}" for excess in excesses]
+    return Symptom(row, harm, "; ".join(filter(None, sentences)), True, types, hint=hint)
+
+
+def _narrow_results(own: Results, harm: Harm, types: list[str]) -> Results:
+    """Return a part's results as if it had only these violations. A loss would otherwise lead the sentences about any of them."""
+    narrowed = replace(own, broken=types)
+    if harm is Harm.LOSS:
+        return narrowed
+    if harm is not Harm.WRONG_ANSWERS or is_data_missing(own):
+        narrowed.at_end = []
+    narrowed.set_reasons(*(reason for reason in own.list_reasons() if reason.code != LOSS_NOT_ACCEPTED))
+    return narrowed
+
+
+def _reword_loss(sentences: list[str], row: AssessedRow, own: Results) -> list[str]:
+    """Leave out the occasion of a plain loss, which the row has already. Any other keeps its qualifications."""
+    is_qualified = "defect" in own.tested or any(reason.code == LOSS_NOT_ACCEPTED for reason in own.reasons)
+    if row.failure != EPISODES and find_losing_fault(own) is not None and not is_qualified:
+        return [_describe_loss(row, own), *sentences[1:]]
+    span = format_span(row, own)
+    return [*sentences, f"the loss spans {span}" if span else "", _warn_of_older_data(own)]
+
+
+def _describe_loss(row: AssessedRow, own: Results) -> str:
+    sentence = f"{format_share(row, own)} acknowledged writes {'was' if row.lost == 1 else 'were'} lost"
+    if span := format_span(row, own):
+        sentence += f" ({span})"
+    return "; ".join(filter(None, [sentence, _warn_of_older_data(own)]))
+
+
+def _warn_of_older_data(own: Results) -> str:
+    return "that goes back to the test's first write, so older data may be lost too" if has_lost_first_writes(own) else ""
+
+
+def _add_two_primaries(symptoms: list[Symptom], row: AssessedRow, own: Results) -> None:
+    """Tell of two primaries with the violation that they go with, or else as a symptom of their own."""
+    if any(TWO_PRIMARIES in symptom.types for symptom in symptoms):
+        return
+    nodes = sorted({node for period in own.several_primaries for node in period.nodes})
+    time = "until the end of the test" if row.two_primaries_remain else f"for {format_brief_time(row.two_primaries_s)}"
+    says = f"{' and '.join(nodes)} claimed to be primary at once, {time}"
+    if symptoms and symptoms[0].harm in (Harm.LOSS, Harm.WRONG_ANSWERS):
+        symptoms[0].says += f"; {says}"
+    else:
+        symptoms.append(Symptom(row, Harm.SPLIT_BRAIN, says, fixes=[SPLIT_BRAIN_FIX]))
+
+
+def _find_or_add_cost(symptoms: list[Symptom], harm: Harm, row: AssessedRow, own: Results) -> Symptom:
+    """Return the row's symptom of this kind. If it has none yet, add one that fails nothing."""
+    for symptom in symptoms:
+        if symptom.harm is harm:
+            return symptom
+    symptoms.append(Symptom(row, harm, "; ".join(_describe_cost(harm, row, own))))
+    return symptoms[-1]
+
+
+def _describe_cost(harm: Harm, row: AssessedRow, own: Results) -> Iterator[str]:
+    if harm is Harm.LOSS and row.lost:
+        yield _describe_loss(row, own)
+    elif harm is Harm.LEFT_DOWN:
+        yield f"Docker would not start {', '.join(row.left_down) or 'every container'} again, so somebody must do that by hand"
+    elif row.down_until_healed:
+        yield "no write succeeded until the failure was over"
+    elif row.writes_down_s:
+        yield f"no write succeeded for {format_seconds(row.writes_down_s)}"
+    else:
+        yield "no other node took over"
