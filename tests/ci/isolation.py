@@ -7,6 +7,7 @@ test has caught the error or skipped because of it. This catches mistakes, and i
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shlex
 import shutil
@@ -96,6 +97,29 @@ class Isolation:
         else:
             self._end()
         return (yield)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_fixture_setup(self, request):
+        """Do not isolate the clean-up of a fixture whose set-up was not. That of a session follows the last test, which may be quick."""
+        if self.hook.is_active:
+            return (yield)
+        with_later_test = contextlib.ExitStack()
+        request.addfinalizer(with_later_test.close)  # finalizers run in reverse order, so these two surround the fixture's own
+        try:
+            return (yield)
+        finally:
+            request.addfinalizer(lambda: with_later_test.enter_context(self._suspend()))
+
+    @contextlib.contextmanager
+    def _suspend(self):
+        if not self.hook.is_active:
+            yield
+            return
+        self._end()
+        try:
+            yield
+        finally:
+            self._begin()
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_makereport(self):

@@ -182,6 +182,22 @@ def test_only_a_marked_test_reaches_the_engine_when_all_tests_run(tmp_path, engi
         engine.accept()
 
 
+@pytest.mark.parametrize(("user", "is_refused"), [("test_marked", False), ("test_quick", True)])
+def test_a_clean_up_after_a_quick_test_is_refused_only_if_its_set_up_was_isolated(tmp_path, engine, user, is_refused):
+    fixture = f"@pytest.fixture(scope='session')\ndef project():\n    yield\n    {CONNECT}\n"
+    tests = "@pytest.mark.docker\ndef test_marked(): pass\ndef test_quick(): pass\n".replace(f"{user}()", f"{user}(project)")
+    write_suite(tmp_path, fixture + tests)
+    done = run_pytest(tmp_path, "--all")
+    assert ("add @pytest.mark.docker" in done.stdout, done.returncode) == (is_refused, int(is_refused))
+
+
+def test_a_quick_test_is_isolated_again_after_such_a_clean_up(tmp_path, engine):
+    fixtures = "@pytest.fixture(scope='class')\ndef project(): yield\n"
+    tests = "class TestIt:\n    @pytest.mark.docker\n    def test_marked(self, project): pass\n    def test_quick(self): pass\n"
+    write_suite(tmp_path, f"{fixtures}{tests}def test_later(): {CONNECT}\n")
+    assert "1 failed, 2 passed" in run_pytest(tmp_path, "--all").stdout
+
+
 @pytest.mark.smoke
 @pytest.mark.cluster  # its mount namespace would hold the disks of a run in the other lane
 def test_no_package_of_ci_is_found_on_the_bare_machine(capfd):
