@@ -166,12 +166,20 @@ def test_a_disturbed_row_counts_only_as_played_alone(lanes, first_try, events):
 
 
 def outlast_others():
-    await_condition(lambda: list_runs(ROWS[-2]))
-    time.sleep(0.5)
+    """Wait until the other lane has been told that there is no further row for it."""
+    await_condition(lambda: read_journal("dismissal"))
 
 
 @pytest.mark.parametrize("jobs", ["1", "2"])
-def test_a_new_address_follows_the_power_cut_on_its_copy(lanes, movable, jobs):
+def test_a_new_address_follows_the_power_cut_on_its_copy(lanes, movable, monkeypatch, jobs):
+    send = side_by_side.Lane.send
+
+    def send_and_record(lane, order):
+        send(lane, order)
+        if order is None:
+            record("dismissal")
+
+    monkeypatch.setattr(side_by_side.Lane, "send", send_and_record)
     lanes.company = 0
     if jobs != "1":  # the other lane runs out of rows meanwhile
         lanes.during = {
