@@ -3,12 +3,14 @@
 A container often shows several, and only the server knows which are valid: an image may ignore a variable, and a volume may be older than a
 password. So they are tried in turn, each at a container that offers it. A server may lock an account after three wrong passwords. Therefore
 a container offers at most two for one account (`targets/logins.py`), and a command remembers the rejected ones for all its runs.
+A login without alternatives is not tried in advance. The survey uses it, and `remember_refusal` notes if that is refused.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+import contextlib
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.client_site import ClientSite
@@ -23,7 +25,7 @@ CHECK_TIMEOUT_S, RETRY_INTERVAL_S = 3.0, 0.5
 
 
 class Rejection(NamedTuple):
-    """A login that a container has refused."""
+    """A login that a container has refused, or that one of several has."""
 
     container: str
     options: frozenset[tuple[str, str]]
@@ -31,6 +33,7 @@ class Rejection(NamedTuple):
 
 Rejections = dict[Rejection, AccessError]
 _rejections: Rejections = {}  # forked runs inherit them
+_accepted: set[Rejection] = set()
 
 
 def get_rejections() -> Rejections:
@@ -107,6 +110,30 @@ async def settle_logins(target: Target, site: Site, is_copy: bool = False) -> No
             target.untried_logins = [login for login in target.untried_logins if login.port != port]
         if isinstance(site, ClientSite):
             site.options = target.opt
+    if not is_copy and (earlier := _rejections.get(_describe_use(target, site))):
+        raise earlier
+
+
+@contextlib.contextmanager
+def remember_refusal(target: Target, site: Site) -> Iterator[None]:
+    """If the block raises AccessError, have `settle_logins` raise it from now on, instead of letting the same password be sent again.
+
+    That does not apply to a login that has worked before: the refusal may pass, and the clean-up needs that login.
+    """
+    use = _describe_use(target, site)
+    try:
+        yield
+    except AccessError as refusal:
+        if use not in _accepted and any(OfferedLogin.is_secret(name) for name, _ in use.options):
+            _rejections[use] = refusal
+        raise
+    _accepted.add(use)
+
+
+def _describe_use(target: Target, site: Site) -> Rejection:
+    """A refusal does not say which node it came from, nor whether it was for another option, such as the database."""
+    options = frozenset((name, value) for name, value in target.opt.items() if value and isinstance(value, str))
+    return Rejection(" ".join(sorted(node.label for node in site.nodes)), options)
 
 
 async def await_logins(target: Target, site: Site, is_copy: bool = False) -> None:

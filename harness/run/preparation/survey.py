@@ -7,6 +7,7 @@ identifies a system from its container, and `survey` queries the running system 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
@@ -33,7 +34,7 @@ from splitbrain.harness.clusters.detection import (
 )
 from splitbrain.harness.clusters.entry_points import EntryPointRow, list_entry_points
 from splitbrain.harness.clusters.kubernetes.faults.unsupported import UNSUPPORTED_EFFECTS
-from splitbrain.harness.clusters.logins import settle_logins
+from splitbrain.harness.clusters.logins import remember_refusal, settle_logins
 from splitbrain.harness.core.coordination import Coordination
 from splitbrain.harness.core.errors import (
     AccessError,
@@ -386,7 +387,9 @@ async def _inspect_system(
         site = await environment.site(system.instances, cls.ports, target.opt)
         await deadline.run(settle_logins(target, site, is_copy))
         deadline = Deadline(LAST_INSPECT_TIMEOUT_S if isinstance(environment, _ReadySystem) else INSPECT_TIMEOUT_S)
-        survey = await deadline.run(call_hook(target.survey, site))
+        may_lock_account = not is_copy and not isinstance(environment, _ReadySystem)  # a ready one has accepted the login
+        with remember_refusal(target, site) if may_lock_account else contextlib.nullcontext():
+            survey = await deadline.run(call_hook(target.survey, site))
         if not isinstance(survey, Survey):
             raise UsageError(
                 f"the `survey` method of {cls.name} returned {type(survey).__name__}",

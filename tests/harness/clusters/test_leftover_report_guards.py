@@ -108,7 +108,7 @@ def test_a_crashed_run_gets_three_rounds_and_only_the_last_one_is_reported(engin
 
 @pytest.mark.parametrize(("detected", "listening"), [(["db"], ["other"]), ([], ["db"]), ([], [])])
 async def test_a_dead_runs_data_is_removed_where_its_system_is_found(monkeypatch, detected, listening):
-    target = SimpleNamespace(name="redis", ports=[6379], opt="its options", untried_logins=())
+    target = SimpleNamespace(name="redis", ports=[6379], opt={"its": "options"}, untried_logins=())
     project, steps = SimpleNamespace(seen="seen", site=AsyncMock()), MagicMock()
     steps.open_project.return_value = contextlib.nullcontext(project)
     steps.detect_instances.return_value, steps.find_listening.return_value = detected, listening
@@ -123,7 +123,7 @@ async def test_a_dead_runs_data_is_removed_where_its_system_is_found(monkeypatch
     if listening:
         async with open_site(target) as site:
             assert site is project.site.return_value
-        project.site.assert_awaited_once_with(["db"], [6379], "its options")
+        project.site.assert_awaited_once_with(["db"], [6379], target.opt)
         expected.append(call.adopt_instance_options(target, ["db"]))
     else:
         with pytest.raises(SetupError, match=r"^redis is not running in db, web\.$"):

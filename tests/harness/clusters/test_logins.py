@@ -118,6 +118,30 @@ async def test_if_all_are_rejected_the_error_is_about_the_likeliest_and_nothing_
     assert servers.list_logins(container) == [ROOT, OLD_ROOT, APP]
 
 
+@pytest.mark.parametrize("given", [{}, {"password": "env:WRONG"}])
+async def test_a_single_wrong_login_is_sent_once(servers, monkeypatch, given):
+    monkeypatch.setenv("WRONG", "mine")
+    monkeypatch.setenv("RIGHT", APP[1])
+    container = servers.add(APP, MARIADB_ROOT_PASSWORD=ROOT[1])
+    for _ in range(3):
+        (report,) = await survey(container, **given)
+        assert report.refused and report.wrong.endswith("rejects root")
+    with pytest.raises(AccessError):  # as a run begins
+        await logins.await_logins(*await attach(container, **read_target_options(Mariadb, given)))
+    assert len(servers.got) == 1
+    (report,) = await survey(container, user=APP[0], password="env:RIGHT")
+    assert report.answered
+
+
+async def test_a_single_login_that_has_worked_is_used_again_after_a_refusal(servers):
+    container = servers.add(ROOT, MARIADB_ROOT_PASSWORD=ROOT[1])
+    answered = []
+    for valid in (ROOT, APP, ROOT):
+        servers.accepted[container.name] = valid
+        answered += [report.answered for report in await survey(container)]
+    assert answered == [True, False, True]
+
+
 async def test_on_a_copy_the_likeliest_login_gets_another_chance(servers):
     container = servers.add(("other", "x"), **VARIABLES)
     await survey(container)
