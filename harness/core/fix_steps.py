@@ -13,6 +13,10 @@ STEPS_KEY = "x-splitbrain-steps"  # in the override, where each `$` is doubled
 STEPS_LABEL = "steps"
 SUBCOMMANDS = {"stop": ("stop",), "remove": ("rm", "-f"), "create": ("up", "--no-start", "--no-deps"), "up": ("up", "-d")}
 
+# Compose may replace a container that `up --no-start --no-deps` has just created, and so discard the data that was put into it.
+# Version 1 does if it creates a dependency. For version 2, see https://github.com/docker/compose/issues/12069.
+KEEP_CREATED = "--no-recreate"
+
 
 class Step(msgspec.Struct, frozen=True, omit_defaults=True):
     """One command. The next may follow only if it has succeeded.
@@ -42,8 +46,12 @@ def format_steps(steps: Sequence[Step], compose: Sequence[str]) -> list[str]:
     """Return the lines of a shell command that ends at the first step that fails. `compose` are the first words of a Compose command."""
     lines = []
     for number, step in enumerate(steps, 1):
-        lines.append(f"# {number}. {' '.join(step.says.split())}.")
+        # Not a comment: an interactive zsh would run that as a command, and then each step whether or not the last has failed.
+        heading = f"{number}. {' '.join(step.says.split())}."
+        lines.append(f"echo {shlex.quote(heading)} &&")
         command = _format_command(step, compose)
+        if step.kind == "up" and any(earlier.kind == "create" for earlier in steps[:number]):
+            command += f" {KEEP_CREATED}"
         lines.append(command if number == len(steps) else f"{command} &&")
     return lines
 
@@ -58,6 +66,7 @@ def _format_command(step: Step, compose: Sequence[str]) -> str:
         return shlex.join([*compose, "exec", "-T", *options, *step.services, *step.arguments])
     # Compose 1 has no `cp`. A tar file keeps the owners, without root on the host.
     container = f'"$({shlex.join([*compose, "ps", "-a", "-q", *step.services])})"'
-    if step.kind == "save":  # a second attempt must not overwrite the only copy
-        return f"(set -C; umask 077; docker cp {container}:{shlex.quote(step.folder)} - > {shlex.quote(step.file)})"
-    return f"docker cp - {container}:{shlex.quote(posixpath.dirname(step.folder))} < {shlex.quote(step.file)}"
+    file = shlex.quote(step.file)
+    if step.kind == "save":  # a second attempt must neither overwrite the only copy, nor find an incomplete one
+        return f"(set -C; umask 077; {{ docker cp {container}:{shlex.quote(step.folder)} - || {{ rm -f {file}; false; }}; }} > {file})"
+    return f"docker cp - {container}:{shlex.quote(posixpath.dirname(step.folder))} < {file}"

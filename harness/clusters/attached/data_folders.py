@@ -34,6 +34,8 @@ INNER_FOLDER = re.compile(r"(/member(/wal|/snap)?|/appendonlydir|/version-2|/jet
 ABSOLUTE_PATH = re.compile(r"(?<![^\s=,])/[^\s=,]+")
 GENERAL_VARIABLE = re.compile(r"\w*(HOME|PWD|PATH|TMPDIR)")
 
+GENERATED_HOST_NAME = re.compile(r"[0-9a-f]{12}")  # the beginning of a container's id
+
 
 def is_within(path: str, folder: str) -> bool:
     """Return whether a path is this folder, or is below it."""
@@ -58,6 +60,11 @@ def derive_data_folders(container: Container, opened: Iterable[str], changed: It
         groups[_find_outermost_folder(container, path)].append(posixpath.dirname(path))
     named = _list_named_paths(container)
     return tuple(sorted({_choose_folder(container, outermost, folders, named) for outermost, folders in groups.items()}))
+
+
+def has_data_named_by_host(host_name: str, opened: Iterable[str]) -> bool:
+    """Return whether an open data file is named after a generated host name, as RabbitMQ's folder and MySQL's relay log are by default."""
+    return GENERATED_HOST_NAME.fullmatch(host_name) is not None and any(host_name in path for path in filter(_may_be_data, opened))
 
 
 def add_data_risk(container: Container, answered: Sequence[str] = ()) -> Container:

@@ -36,6 +36,7 @@ class ServiceLaunch(msgspec.Struct, omit_defaults=True):
     config_obstacle  otherwise why not, as a predicate; for Kafka, why variables do not change it
     program          the one that has `config_path`
     mounts           mount point -> whether it is in memory
+    image_volumes    the VOLUMEs of its image
     server, port     the program and the port of a Redis or Valkey, if its process shows them
     """
 
@@ -49,6 +50,7 @@ class ServiceLaunch(msgspec.Struct, omit_defaults=True):
     config_obstacle: str = ""
     program: str = ""
     mounts: dict[str, bool] = {}
+    image_volumes: list[str] = []
     server: str = ""
     port: int = 0
 
@@ -71,6 +73,7 @@ def _inspect(engine: Engine, node: Node) -> ServiceLaunch:
     launch.variables = [name for name, _, value in assignments if value]
     mounts = list_declared_mounts(engine, container)
     launch.mounts = {posixpath.normpath(point): bool(loss) for point, loss in mounts.items() if point != "/"}
+    launch.image_volumes = sorted(map(posixpath.normpath, image.get("Volumes") or ()))
     processes = list_processes(engine, container)
     if title := next(filter(None, map(REDIS_TITLE.fullmatch, processes)), None):
         launch.server, launch.port = title[1], int(title[2])

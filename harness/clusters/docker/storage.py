@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.clusters.attached.data_folders import derive_data_folders
+from splitbrain.harness.clusters.attached.data_folders import derive_data_folders, has_data_named_by_host
 from splitbrain.harness.clusters.attached.restart_risks import Inspected
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import run_once
@@ -43,11 +43,12 @@ def probe_files(
 
 
 def add_storage(engine: Engine, container: Container, inspection: Inspected, probed: Mapping[str, Any]) -> Container:
-    """Return the facts with the container's `mounts` and `data_folders`."""
+    """Return the facts with the container's `mounts`, and with what its files show about its data."""
     mounts = parse_mounts(probed["mountinfo"], inspection) or list_declared_mounts(engine, inspection)
     container = msgspec.structs.replace(container, mounts=mounts, hides_files=not probed["is_complete"])
     opened, changed = ([path.encode(errors="replace").decode() for path in probed[key]] for key in ("opened", "changed"))
-    return msgspec.structs.replace(container, data_folders=derive_data_folders(container, opened, changed))
+    is_named = has_data_named_by_host(inspection.get("Config", {}).get("Hostname", ""), opened)
+    return msgspec.structs.replace(container, data_folders=derive_data_folders(container, opened, changed), names_data_by_host=is_named)
 
 
 def parse_mounts(mountinfo: str, inspection: Inspected) -> dict[str, str]:

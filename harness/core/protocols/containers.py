@@ -51,6 +51,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     calls      the names of the containers to which it had a connection; only Docker tells this
     host_names its host name and its aliases in networks; only Docker tells these
     data_folders  the folders in which its processes are seen to write data, whatever program they run
+    names_data_by_host  the path of a data file has the host name that Docker has made up, which a new container does not get
     hides_files  its files could not be listed, so `data_folders` may lack some
     mounts     mount point -> "" if a restart keeps its files, or else what it is: "a tmpfs, which a restart empties"
     mount_sources  each of `volumes` -> the volume's name, or the path on the host; only Docker tells these
@@ -82,6 +83,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     host_names: tuple[str, ...] = ()
     data_folders: tuple[str, ...] = ()
     hides_files: bool = False
+    names_data_by_host: bool = False
     mounts: Mapping[str, str] = {}
     mount_sources: Mapping[str, str] = {}
     health_watcher: str = ""

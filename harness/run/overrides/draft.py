@@ -6,7 +6,7 @@ import contextlib
 import math
 import os
 import posixpath
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -23,13 +23,14 @@ from splitbrain.harness.run.overrides.base_backup import guard_base_backup
 from splitbrain.harness.run.overrides.comparison import compare_projects
 from splitbrain.harness.run.overrides.definitions import ComposeFiles
 from splitbrain.harness.run.overrides.documents import read_documents
-from splitbrain.harness.run.overrides.erasure import Loss, Storage, count_containers, describe_losses, list_recreated
+from splitbrain.harness.run.overrides.erasure import Loss, Replaced, Storage, count_containers, describe_host_names, describe_losses
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.flags import set_by_flags
 from splitbrain.harness.run.overrides.kafka import set_in_kafka
 from splitbrain.harness.run.overrides.nats import set_in_jetstream
 from splitbrain.harness.run.overrides.patroni import set_in_patroni
 from splitbrain.harness.run.overrides.project import Project
+from splitbrain.harness.run.overrides.replacement import check_scale, list_recreated
 from splitbrain.harness.run.overrides.restart_policy import set_restart_policy
 from splitbrain.harness.run.overrides.services import Service, read_service
 from splitbrain.harness.run.overrides.steps import APPEND_ONLY, Applied, list_steps
@@ -80,16 +81,20 @@ def make_draft(folder: Path, project: Project, storage: Storage, fixes: Sequence
     services = _edit_services(folder, project, [edit for fix in fixes for edit in fix.edits])
     for service in services.values():
         project.enable(service.name, service.written.get("profiles") or ())
-    recreated = list_recreated(project.model, services)
+    if project.name:  # a copy was started from the files
+        check_scale(project, storage.containers)
+    recreated = list_recreated(project, services)
     containers = {name: count_containers(project.model, storage, name) for name in recreated}
     append_only = {edit.service for fix in fixes for edit in fix.edits if APPEND_ONLY in edit.change.settings}
     losses: list[Loss] = []
     for name in recreated:
         new_volumes = list(map(posixpath.normpath, services[name].volumes)) if name in services else []
-        losses += storage.list_losses(name, new_volumes, name in append_only, containers[name])
+        settings = project.model["services"].get(name, {})
+        losses += storage.list_losses(Replaced(name, settings, containers[name], new_volumes, name in append_only))
     changes = [Applied(fix.change, [(services[edit.service], containers[edit.service]) for edit in fix.edits]) for fix in fixes]
     steps = list_steps(changes, losses, recreated)
-    cautions = [*describe_losses(losses, OVERRIDE_FILE), *dict.fromkeys(fix.change.caution for fix in fixes if fix.change.caution)]
+    cautions = [*describe_host_names(storage, recreated, OVERRIDE_FILE), *describe_losses(losses, OVERRIDE_FILE)]
+    cautions += dict.fromkeys(fix.change.caution for fix in fixes if fix.change.caution)
 
     comments = [HEADER, *(f"Caution: {caution}." for caution in cautions)]
     comments += [f"Fix: {action}." for action in dict.fromkeys(fix.action for fix in fixes)]
@@ -119,7 +124,7 @@ def _edit_services(folder: Path, project: Project, edits: Sequence[Edit]) -> dic
     """Return the services with all these edits."""
     with _explain_errors("the project"):
         files = ComposeFiles(project)
-    services = {}
+    services: dict[str, Service] = {}
     launches = {edit.service: edit.launch for edit in edits if edit.launch is not None}
     for name in dict.fromkeys(edit.service for edit in edits):
         settings: dict[str, list[str]] = {}
@@ -127,14 +132,15 @@ def _edit_services(folder: Path, project: Project, edits: Sequence[Edit]) -> dic
             if edit.service == name:
                 settings.setdefault(edit.change.program, []).extend(edit.change.settings)
         with _explain_errors(name):
+            taken_volumes = files.list_volumes().union(*(other.volumes.values() for other in services.values()))
             service = services[name] = read_service(name, project, files, launches.get(name, ServiceLaunch(name)))
             for program, assignments in settings.items():
-                _configure(service, files, program, list(dict.fromkeys(assignments)))
+                _configure(service, program, list(dict.fromkeys(assignments)), taken_volumes)
         service.place_files(folder)
     return services
 
 
-def _configure(service: Service, files: ComposeFiles, program: str, settings: Sequence[str]) -> None:
+def _configure(service: Service, program: str, settings: Sequence[str], taken_volumes: Collection[str]) -> None:
     if program == "patroni":
         set_in_patroni(service, settings)
     elif program == RESTART_PROGRAM:
@@ -146,7 +152,7 @@ def _configure(service: Service, files: ComposeFiles, program: str, settings: Se
     elif program == "pg_basebackup":
         guard_base_backup(service)
     elif program == "volume":
-        mount_volumes(service, settings, files.list_volumes())
+        mount_volumes(service, settings, taken_volumes)
     else:
         set_by_flags(service, program, settings)
 

@@ -12,7 +12,7 @@ import msgspec
 
 from splitbrain.harness.clusters.attached.data_folders import SHARED_FOLDER, is_within
 from splitbrain.harness.clusters.docker.copies.blueprint import Model
-from splitbrain.harness.clusters.docker.copies.leaving_out import list_needed_services
+from splitbrain.harness.clusters.docker.copies.disks_folders import get_target, list_tmpfs_points
 from splitbrain.harness.clusters.docker.copies.networks import count_replicas
 from splitbrain.harness.clusters.docker.launches import LAUNCHES_EVENT, ServiceLaunch
 
@@ -22,12 +22,32 @@ IN_TMPFS = "{folder} is in a tmpfs, and the container is recreated"
 IN_MEMORY = "the data is only in memory, and the container is recreated"
 NEW_VOLUME = "the new volume at {folder} starts empty"
 IGNORED_SNAPSHOT = "Redis ignores its snapshot if a restart turns appendonly on"
+DETACHED = "the anonymous volume at {folder} is not handed on if the container is removed first"
 FOLLOW_STEPS = "Follow the steps instead, which keep the data"
 DUMP_FIRST = "No step keeps this data: dump it with the server's own tools first, and load it afterwards"
 
+HOST_NAMED_DATA = (
+    "Applying {file} can cut {services} off from existing data or replication logs: they are named after the host name, which changes "
+    "with the container. First set `hostname:` in your file to the present one, which `docker inspect -f '{{{{.Config.Hostname}}}}' "
+    "CONTAINER` prints, but run no `up` yet"
+)
+
+
+class Replaced(NamedTuple):
+    """A service whose containers are replaced. `settings` are its resolved ones, without the override."""
+
+    name: str
+    settings: Model
+    containers: int
+    new_volumes: Collection[str] = ()
+    gets_append_only_file: bool = False
+
 
 class Loss(NamedTuple):
-    """Data that a plain `up` would lose. `cause` is a clause. `saved_path` is the folder that the steps copy, if they copy one."""
+    """Data that a plain `up` would lose. `cause` is a clause. `saved_path` is the folder that the steps copy, if they copy one.
+
+    There is no `cause` if the steps copy a folder only because they would lose it themselves otherwise.
+    """
 
     service: str
     cause: str
@@ -40,7 +60,8 @@ class Storage:
 
     def __init__(self, runs: Iterable[Events]) -> None:
         self.containers: dict[str, int] = {}
-        self._mounts: dict[str, Mapping[str, bool]] = {}
+        self.named_by_host: set[str] = set()
+        self._launches: dict[str, ServiceLaunch] = {}
         self._added: dict[str, Mapping[str, Sequence[str]]] = {}  # the volumes that only the copy has, with the folders guessed for them
         self._observed: dict[str, set[str]] = {}
         self._without_data: set[str] = set()
@@ -51,9 +72,10 @@ class Storage:
     def _add_run(self, events: Events) -> None:
         launches = read_launches(events).values()
         self.containers |= Counter(launch.service for launch in launches)
-        self._mounts |= {launch.service: launch.mounts for launch in launches}
+        self._launches |= {launch.service: launch for launch in launches}
         self._added |= events.get("copy", {}).get("added_volumes", {})
         subject = events.get("subject", {})
+        self.named_by_host.update(subject.get("named_by_host", ()))
         for service, folders in subject.get("data_folders", {}).items():
             if service not in subject["with_data"]:
                 self._without_data.add(service)
@@ -62,33 +84,58 @@ class Storage:
             if subject.get("cache"):
                 self._in_memory.add(service)
 
-    def list_losses(self, service: str, new_volumes: Collection[str], gets_append_only_file: bool, containers: int) -> Iterator[Loss]:
-        """Yield what a service loses if it is recreated with new volumes at these paths."""
-        if gets_append_only_file:
-            yield Loss(service, IN_MEMORY if service in self._in_memory else IGNORED_SNAPSHOT, True)
-        elif service in self._in_memory:
-            yield Loss(service, IN_MEMORY, False)
+    def list_losses(self, service: Replaced) -> Iterator[Loss]:
+        """Yield what a service loses."""
+        name, new_volumes = service.name, service.new_volumes
+        if service.gets_append_only_file:
+            yield Loss(name, IN_MEMORY if name in self._in_memory else IGNORED_SNAPSHOT, True)
+        elif name in self._in_memory:
+            yield Loss(name, IN_MEMORY, False)
             return
-        added = self._added.get(service, {})
-        mounts = {point: is_tmpfs for point, is_tmpfs in self._mounts.get(service, {}).items() if point not in added}
-
-        folders = self._list_folders(service)
+        added, mounts, folders = self._added.get(name, {}), self._list_mounts(service), self._list_folders(name)
 
         def plan_copy(cause: str, outermost: str, folder: str) -> Loss:
-            path = _choose_saved_path(outermost, folder, mounts) if containers == 1 else ""
-            return Loss(service, cause, bool(path), path)
+            path = _choose_saved_path(service, outermost, folder, mounts)
+            return Loss(name, cause, bool(path), path)
+
+        def list_folders_in(point: str) -> list[str]:
+            return [folder for folder in folders if is_within(folder, point)]
 
         for point in new_volumes:
-            for folder in [folder for folder in folders if is_within(folder, point)] or [point]:
+            for folder in list_folders_in(point) or [point]:
                 yield plan_copy(NEW_VOLUME.format(folder=point), point, folder)
+        for point in self._list_detached(service):
+            for folder in list_folders_in(point) or [point]:
+                path = _choose_saved_path(service, point, folder, mounts)
+                yield Loss(name, "", True, path) if path else Loss(name, DETACHED.format(folder=point), False)
         for folder in folders:
             point = max((point for point in (*mounts, *added, *new_volumes) if is_within(folder, point)), key=len, default="")
             if point in new_volumes:
                 continue
             if mounts.get(point):
-                yield Loss(service, IN_TMPFS.format(folder=folder), False)
+                yield Loss(name, IN_TMPFS.format(folder=folder), False)
             elif point not in mounts:
                 yield plan_copy(IN_LAYER.format(folder=folder), point or _find_outermost(folder), folder)
+
+    def _list_mounts(self, service: Replaced) -> dict[str, bool]:
+        """Return mount point -> whether it is in memory, in the original. Only the files tell that of a service that is no node."""
+        mounts = {get_target(mount): mount["type"] == "tmpfs" for mount in service.settings.get("volumes", ())}
+        mounts |= dict.fromkeys(list_tmpfs_points(service.settings), True)
+        if launch := self._launches.get(service.name):
+            mounts |= launch.mounts
+        return {point: is_tmpfs for point, is_tmpfs in mounts.items() if point not in self._added.get(service.name, ())}
+
+    def _list_detached(self, service: Replaced) -> list[str]:
+        """Return the points of the anonymous volumes that stay behind, since the steps remove a container that gets a new volume."""
+        if not service.new_volumes:
+            return []
+        points = set(self._launches[service.name].image_volumes).difference(list_tmpfs_points(service.settings))
+        for mount in service.settings.get("volumes", ()):
+            if mount["type"] == "volume" and not mount.get("source"):
+                points.add(get_target(mount))
+            else:
+                points.discard(get_target(mount))
+        return sorted(points.difference(service.new_volumes))
 
     def _list_folders(self, service: str) -> list[str]:
         if self._observed.get(service):
@@ -103,12 +150,16 @@ def read_launches(events: Events) -> dict[str, ServiceLaunch]:
     return msgspec.convert(events.get(LAUNCHES_EVENT, {}).get("nodes", {}), dict[str, ServiceLaunch])
 
 
-def _choose_saved_path(outermost: str, folder: str, mounts: Collection[str]) -> str:
+def _choose_saved_path(service: Replaced, outermost: str, folder: str, mounts: Collection[str]) -> str:
     """Return the largest folder from `outermost` down to the data's own that has no mounts below it, or "".
 
     `docker cp` would also write into those, or fail at one that is read-only.
     """
+    if service.containers != 1:
+        return ""
     for path in (*map(str, reversed(PurePosixPath(folder).parents)), folder):
+        if path == outermost and service.settings.get("read_only"):  # it would be unpacked in a folder outside the volume
+            continue
         has_mounts = any(point != path and is_within(point, path) for point in mounts)
         if path != "/" and is_within(path, outermost) and not has_mounts:
             return path
@@ -121,19 +172,15 @@ def _find_outermost(folder: str) -> str:
     return next(str(each) for each in (path, *path.parents) if SHARED_FOLDER.fullmatch(posixpath.dirname(each)))
 
 
-def list_recreated(model: Model, edited: Iterable[str]) -> list[str]:
-    """Return the services whose containers `up` replaces: the edited ones, and those that use their namespaces or volumes."""
-    recreated = list(edited)
-    for name in recreated:  # it grows meanwhile
-        for other, settings in model["services"].items():
-            if other not in recreated and any(needed == name for _, needed in list_needed_services(settings)):
-                recreated.append(other)
-    return recreated
-
-
 def count_containers(model: Model, storage: Storage, service: str) -> int:
     """Return how many containers a service has. A running one may have been scaled."""
     return storage.containers.get(service) or count_replicas(model["services"].get(service, {}))
+
+
+def describe_host_names(storage: Storage, recreated: Sequence[str], file: str) -> list[str]:
+    """Return the caution about the services whose new containers would look for their data under another name, if there are any."""
+    services = [name for name in recreated if name in storage.named_by_host]
+    return [HOST_NAMED_DATA.format(file=file, services=", ".join(services))] if services else []
 
 
 def describe_losses(losses: Sequence[Loss], file: str) -> list[str]:
@@ -142,7 +189,7 @@ def describe_losses(losses: Sequence[Loss], file: str) -> list[str]:
     for is_avoidable, advice in ((False, DUMP_FIRST), (True, FOLLOW_STEPS)):
         services_by_cause: dict[str, list[str]] = {}
         for loss in losses:
-            if loss.is_avoidable == is_avoidable and loss.service not in services_by_cause.get(loss.cause, ()):
+            if loss.cause and loss.is_avoidable == is_avoidable and loss.service not in services_by_cause.get(loss.cause, ()):
                 services_by_cause.setdefault(loss.cause, []).append(loss.service)
         if services_by_cause:
             causes = "; ".join(f"in {', '.join(services)}, {cause}" for cause, services in services_by_cause.items())

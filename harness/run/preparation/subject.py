@@ -17,7 +17,9 @@ def record_subject(decision: Decision, application: str, events: EventLog) -> No
     name = name_system(system)
     with_data = sorted({row.service for row in system.nodes if not row.stores_nothing and (row.serves or row.data_folders)})
     says = f"{application} on {name}" if application else name
-    events.emit("subject", {"says": says, "with_data": with_data, "data_folders": _list_data_folders(system), "cache": system.cache})
+    named_by_host = sorted({row.service for row in system.nodes if row.names_data_by_host})
+    storage = {"with_data": with_data, "data_folders": _list_data_folders(system), "named_by_host": named_by_host}
+    events.emit("subject", {"says": says, **storage, "cache": system.cache})
     if system.absent_members:
         events.emit("warning", {"says": describe_absent_members(system)})
 

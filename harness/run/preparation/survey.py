@@ -96,6 +96,7 @@ class NodeRow(msgspec.Struct):
     data_folders: tuple[str, ...] = ()
     serves: bool = True
     stores_nothing: bool = False
+    names_data_by_host: bool = False
 
 
 class Preview(msgspec.Struct, frozen=True):
@@ -443,6 +444,7 @@ def _locate_data(report: SystemReport, seen: Mapping[str, Container]) -> list[Co
     containers = [add_data_risk(seen[row.node], row.data_folders) for row in report.nodes]
     for row in report.nodes:
         row.data_folders = row.data_folders or seen[row.node].data_folders
+        row.names_data_by_host = seen[row.node].names_data_by_host
     return containers
 
 

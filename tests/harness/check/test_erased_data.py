@@ -124,12 +124,12 @@ def test_the_new_volume_is_never_one_that_the_project_has(tmp_path, monkeypatch,
     monkeypatch.chdir(tmp_path)
     go_without_compose(monkeypatch)
     documents = {"compose.yaml": {"include": ["included.yaml"], "services": {"db": {}}}, "included.yaml": {}}
-    documents[file]["volumes"] = {"db-data": {}}
+    documents[file]["volumes"] = {"db-data-fix": {}}
     for name, document in documents.items():
         Path(name).write_text(yaml.safe_dump(document))
     (fix,) = list_volume_fixes(*take_down(db=ServiceStorage({"/data": IMAGE}, data_folders=["/data"])))
     assert write(make_part(fix.change)).unapplied == {}
-    assert list(yaml.safe_load(Path("run/fix.yaml").read_text())["volumes"]) == ["db-data-2"]
+    assert list(yaml.safe_load(Path("run/fix.yaml").read_text())["volumes"]) == ["db-data-fix-2"]
 
 
 @pytest.mark.parametrize("mount", [f"{DATA}/", {"type": "volume", "target": f"{DATA}/"}])
@@ -140,4 +140,4 @@ def test_the_new_volume_replaces_an_anonymous_one_by_the_same_spelling(tmp_path,
     (fix,) = list_volume_fixes(*take_down(db=describe({DATA: Backing.ANONYMOUS_VOLUME})))
     write(make_part(fix.change))
     (written,) = yaml.safe_load(Path("run/fix.yaml").read_text())["services"]["db"]["volumes"]
-    assert written == f"db-var-lib-db-data:{DATA}/"
+    assert written == f"db-var-lib-db-data-fix:{DATA}/"

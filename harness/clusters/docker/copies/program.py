@@ -40,6 +40,12 @@ class Compose:
         """True for Compose 1."""
         return len(self.program) == 1 and self.run(["version", "--short"]).stdout.startswith("1.")
 
+    @functools.cached_property
+    def version(self) -> tuple[int, ...]:
+        """The numbers of its release. A build from source may have none."""
+        release = re.search(r"\d+\.\d+\.\d+", self.run(["version", "--short"]).stdout)
+        return tuple(map(int, release[0].split("."))) if release else ()
+
     def list_options(self, source: CopySource) -> list[str]:
         """Return the options that select this project."""
         if len(source.env_files) > 1 and self.is_legacy:

@@ -69,6 +69,21 @@ def test_the_mount_table_decides_whether_a_restart_keeps_the_data(answered, open
     assert bool(add_data_risk(container, [answered]).no_restart) is is_at_risk
 
 
+@pytest.mark.parametrize(
+    ("host_name", "opened", "is_named"),
+    [
+        ("0a1b2c3d4e5f", "/var/lib/rabbitmq/mnesia/rabbit@0a1b2c3d4e5f/msg_stores/0.rdq", True),
+        ("0a1b2c3d4e5f", "/var/lib/mysql/0a1b2c3d4e5f-relay-bin.000002", True),
+        ("0a1b2c3d4e5f", "/var/lib/mysql/0a1b2c3d4e5f.err", False),
+        ("0a1b2c3d4e5f", "/var/lib/mysql/binlog.000002", False),
+        ("jobs", "/var/lib/rabbitmq/mnesia/rabbit@jobs/msg_stores/0.rdq", False),
+    ],
+)
+def test_data_that_is_named_after_a_generated_host_name_is_noticed(host_name, opened, is_named):
+    probed = {**NOTHING_PROBED, "mountinfo": MOUNTINFO, "opened": [opened]}
+    assert add_storage(None, Container(name="db"), {"Config": {"Hostname": host_name}}, probed).names_data_by_host is is_named
+
+
 def test_a_volume_in_memory_is_at_risk_if_nothing_could_be_observed():
     engine = MagicMock()
     engine.api.inspect_volume.return_value = {"Options": {"type": "tmpfs"}}

@@ -33,7 +33,14 @@ def read_changed(folder="run"):
     return yaml.safe_load(Path(folder, "fix.yaml").read_text())["services"]["db"]
 
 
-def go_without_compose(monkeypatch):
+def _expand_mount(mount):
+    if isinstance(mount, dict):
+        return mount
+    source, _, target = mount.rpartition(":")
+    return {"type": "bind" if "/" in source else "volume", "source": source, "target": target}
+
+
+def go_without_compose(monkeypatch, version=(5, 0, 0)):
     """Take the first file for the resolved project, and skip the comparison. test_comparison.py has real Compose make it."""
 
     def resolve(compose, source):
@@ -42,8 +49,10 @@ def go_without_compose(monkeypatch):
         for keys in services.values():
             if isinstance(keys.get("environment"), list):
                 keys["environment"] = dict(text.split("=", 1) for text in keys["environment"])
+            if "volumes" in keys:
+                keys["volumes"] = list(map(_expand_mount, keys["volumes"]))
         return {"services": services}
 
-    monkeypatch.setattr(project, "Compose", lambda: SimpleNamespace(program=["docker", "compose"]))
+    monkeypatch.setattr(project, "Compose", lambda: SimpleNamespace(program=["docker", "compose"], version=version))
     monkeypatch.setattr(project, "resolve_model", resolve)
     monkeypatch.setattr(draft, "compare_projects", lambda *_: None)

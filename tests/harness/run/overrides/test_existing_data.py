@@ -133,14 +133,117 @@ def test_a_restart_policy_also_endangers_the_services_that_passed_and_those_that
     assert override.steps[2].services == ("vpn", "db")
 
 
-def test_a_failed_save_ends_the_steps_and_a_second_attempt_keeps_the_first_file(monkeypatch):
+@pytest.mark.parametrize(
+    ("version", "service", "is_replaced"),
+    [
+        ((1, 29, 2), {"depends_on": {"web": {}}}, False),
+        ((1, 29, 2), {"links": ["web:alias"]}, True),
+        ((2, 26, 1), {"depends_on": {"web": {}}}, True),
+        ((2, 26, 1), {"depends_on": {"other": {}}}, False),
+        ((2, 29, 4), {"depends_on": {"web": {}}, "links": ["web"]}, False),
+        ((), {"depends_on": {"web": {}}}, False),
+    ],
+)
+def test_some_versions_of_compose_also_erase_a_dependent_service(monkeypatch, version, service, is_replaced):
+    go_without_compose(monkeypatch, version)
+    write_compose(Path(), {"db": service, "web": {}, "other": {}})
+    override = write(make_stored_part(Change("restart", ("web=always",))))
+    assert list_kinds(override) == (MOVE if is_replaced else [])
+    assert bool(override.cautions) is is_replaced
+
+
+def test_the_steps_also_move_the_anonymous_volumes_that_removing_the_container_leaves_behind():
+    mounts = [{"type": "volume", "target": "/own/"}, {"type": "volume", "source": "named", "target": "/named"}]
+    write_compose(Path(), {"db": {"volumes": mounts, "tmpfs": ["/memory"]}})
+    points = ["/data", "/image", "/named", "/memory"]
+    launch = OFFICIAL | {"image_volumes": points}
+    override = write(make_stored_part(Change("volume", ("/data",)), mounts=points, launch=launch))
+    for kind in ("save", "restore"):
+        assert [step.folder for step in override.steps if step.kind == kind] == ["/data", "/image", "/own"]
+    (caution,) = override.cautions
+    assert "/image" not in caution  # a plain `up` hands it on
+
+
+def test_an_anonymous_volume_that_cannot_be_moved_is_named():
+    launch = OFFICIAL | {"image_volumes": ["/other"]}
+    override = write(make_stored_part(Change("volume", ("/data",)), mounts=["/other", "/other/my.conf"], launch=launch))
+    assert "/other" in override.cautions[0] and "No step keeps" in override.cautions[0]
+
+
+@pytest.mark.parametrize(("folder", "saved"), [("/data", []), ("/data/inner", ["/data/inner"])])
+def test_nothing_is_unpacked_in_a_read_only_root(folder, saved):
+    write_compose(Path(), {"db": {"read_only": True}})
+    override = write(make_stored_part(Change("volume", ("/data",)), folder, mounts=["/data"]))
+    assert [step.folder for step in override.steps if step.kind == "restore"] == saved
+    assert ("No step keeps" in override.cautions[0]) is not bool(saved)
+
+
+def test_the_mounts_of_a_service_that_is_no_node_are_not_written_into():
+    write_compose(Path(), {"db": {}, "app": {"volumes": [{"type": "bind", "source": "/host", "target": "/app/code"}]}})
+    copy = {"event": "copy", "added_volumes": {"app": {"/app": ["/app/data"]}}}
+    override = write(make_part(Change("restart", ("app=always",)), events=[copy]))
+    assert {step.folder for step in override.steps} == {"", "/app/data"}
+
+
+def test_a_new_volume_is_one_that_nobody_else_uses():
+    write_compose(Path(), {"db": {}, "db-a": {}}, volumes={"db-a-data-fix": {}})
+    part = make_part(services=["db", "db-a"])
+    part.fixes = [Fix("", point, nodes=[node], change=Change("volume", (point,))) for node, point in (("n1", "/a/data"), ("n2", "/data"))]
+    write(part)
+    keys = set(yaml.safe_load(Path("run/fix.yaml").read_text())["volumes"])
+    assert len(keys - {"db-a-data", "db-a-data-fix"}) == 2
+
+
+def test_data_that_is_named_after_the_host_is_the_first_caution():
+    subject = {"event": "subject", "with_data": ["db"], "data_folders": {"db": ["/data"]}, "named_by_host": ["db", "untouched"]}
+    first, second = write(make_part(services=["db"], events=[subject])).cautions
+    assert "hostname:" in first and "{{.Config.Hostname}}" in first and "untouched" not in first
+    assert "erases" in second
+
+
+@pytest.mark.parametrize(("service", "is_written"), [({}, False), ({"deploy": {"replicas": 2}}, True)])
+def test_no_override_is_offered_whose_up_would_scale_a_running_service_down(service, is_written):
+    write_compose(Path(), {"db": service})
+    part = make_part(events=[{"event": "compose-files", "files": ["compose.yaml"], "env_files": [], "project_directory": ""}])
+    override = write_override(Path("run"), Plan("", compose="shop"), [part])
+    assert bool(override.file) is is_written
+    assert ("deploy.replicas" in override.unapplied.get("Fix it", "")) is not is_written
+
+
+# An interactive zsh, as on macOS, knows no comments. Bash can imitate that.
+@pytest.fixture(params=[["sh"], ["bash", "--norc", "--noediting", "+O", "interactive_comments", "-i"]], ids=["script", "no-comments"])
+def paste_steps(request, monkeypatch):
+    """Return a function that gives a shell the steps. `docker cp` prints its `content`, and exits with its `code`."""
     install(monkeypatch, "docker", 'echo "$*" >> calls; [ "$1" != cp ] || { echo "$CONTENT"; exit $CODE; }')
     override = write(make_stored_part())
-    script = "\n".join(format_steps(override.steps, override.compose))
-    for content, code in (("the data", "1"), ("nothing", "0")):
-        assert subprocess.run(["sh", "-c", script], env=os.environ | {"CONTENT": content, "CODE": code}).returncode != 0
-    assert " up " not in Path("calls").read_text()
+    script = "\n".join([*format_steps(override.steps, override.compose), ""])
+
+    def paste(content, code):
+        Path("calls").write_text("")
+        variables = os.environ | {"CONTENT": content, "CODE": str(code), "HISTFILE": ""}
+        subprocess.run(request.param, input=script, text=True, env=variables, start_new_session=True, timeout=20)
+        return Path("calls").read_text().splitlines()
+
+    return paste
+
+
+def test_a_failed_save_ends_the_steps_and_can_be_repeated(paste_steps):
+    assert not any(" up " in call for call in paste_steps("half of it", 1))
+    assert paste_steps("the data", 0)[-1].endswith(" up -d --no-recreate")
     assert Path("db-data.tar").read_text() == "the data\n"
+    assert Path("db-data.tar").stat().st_mode & 0o077 == 0
+
+
+@pytest.mark.parametrize("code", [0, 1])
+def test_a_second_attempt_keeps_the_first_file(paste_steps, code):
+    paste_steps("the data", 0)
+    assert not any(" up " in call for call in paste_steps("an empty folder", code))
+    assert Path("db-data.tar").read_text() == "the data\n"
+
+
+def test_without_a_move_up_may_recreate():
+    override = write(make_stored_part(redis.NO_APPEND_ONLY_FILE.change, mounts=["/data"]))
+    assert format_steps(override.steps, override.compose)[-1].endswith(" up -d")
 
 
 def test_the_file_has_its_steps_as_data_and_those_of_a_running_project_name_it():

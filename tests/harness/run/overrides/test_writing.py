@@ -166,7 +166,7 @@ def test_a_setting_that_tears_pages_is_fixed_with_one_that_loses_writes():
 
 
 def test_the_fix_for_a_running_project_is_tried_on_a_copy_with_all_options():
-    write_compose(Path(), {"db": {}})
+    write_compose(Path(), {"db": {"scale": 2}})
     part = make_part(events=[{"event": "compose-files", "files": ["compose.yaml"], "env_files": ["prod.env"], "project_directory": ""}])
     part.fixes.append(Fix("clients do not wait", "Wait", "failover", True, ["wait=2"]))
     plan = Plan("", compose="shop", max_outage="9s", target_options={"wait": 1, "password": "hunter2"})
