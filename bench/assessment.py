@@ -44,7 +44,6 @@ class Observer:
         self._store = store
         self._access = {label.target: label.probe for label in case.services}
         self._lines: list[tuple[float, str]] = []
-        self._project = ""  # the last copy that the command has printed
         self._probes: dict[Path, Probe] = {}  # the running ones, by the folder of their row
         self._probed: dict[Path, Row] = {}
 
@@ -55,8 +54,6 @@ class Observer:
                 seconds = round(time.monotonic() - self.began, 1)
                 file.write(f"{seconds:6.1f} {line}")
                 self._lines.append((seconds, line))
-                if match := re.search(r"starting a copy of .* as the project ([\w-]+)", line):
-                    self._project = match[1]
                 if match := re.search(r"\brun (\S+), seed \d+: each failure", line):
                     self.folder = self._store / match[1]
 
@@ -85,8 +82,8 @@ class Observer:
             return
         target = _read_target(part)
         access = self._access.get(target)
-        if access is not None and self._project:
-            self._probes[part] = Probe(self._project, target, access)
+        if access is not None and (project := _read_project(part)):
+            self._probes[part] = Probe(project, target, access)
         else:
             self._probed[part] = {}
 
@@ -127,6 +124,12 @@ def _read_phase(part: Path) -> str:
     except FileNotFoundError:
         return ""
     return phases[-1] if phases else ""
+
+
+def _read_project(part: Path) -> str:
+    """Return the Compose project of a row's copy, with which the names of its containers begin."""
+    match = re.search(r'"event":"nodes".*"labels":\{"n1":"(sb-[0-9a-f]+)', (part / "events.jsonl").read_text(errors="replace"))
+    return match[1] if match else ""
 
 
 def _read_target(part: Path) -> str:

@@ -15,6 +15,7 @@ from splitbrain.checkers.exercised import MORE_LOAD_HINT, NEVER, has_fixed_load,
 from splitbrain.checkers.gaps import Gap
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.intervals import FaultInterval, get_struck_nodes
+from splitbrain.harness.core.error_words import reword_op_error
 from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.core.protocols.checker_spec import Require
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions
@@ -106,7 +107,7 @@ def _find_shortage(history: History, require: Require, fixed_load: bool, part: M
             hint = "increase --op-timeout if the system is only slow"
         elif not count:
             hint = ""
-        detail = f"{tried} attempted; last error: {shorten(error_text, MAX_ERROR_CHARS)}"
+        detail = f"{tried} attempted; last error: {shorten(reword_op_error(error_text), MAX_ERROR_CHARS)}"
     succeeded = f"only {count} {require.f} {'operation' if count == 1 else 'operations'} succeeded"
     if fixed_load and count:  # Maelstrom's rule: one success is enough
         return Gap(Reason("too-few-operations", succeeded, detail, hint))

@@ -17,6 +17,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from splitbrain.harness.check.interface.protocol import CheckContext, Phase
+from splitbrain.harness.core.error_words import reword_op_error
 from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.arrays.columns import TYPES
@@ -74,7 +75,7 @@ class Stats:
             return Verdict.unknown("not-checked", self.unproved, facts=facts)
         never_succeeded = sorted(f for f in invocations if not by_f[f]["ok"])
         if context.is_run and never_succeeded:
-            most_frequent_error = next((error for error in facts["errors"]), "no error was recorded")
+            most_frequent_error = next(map(_reword_error, facts["errors"]), "no error was recorded")
             return Verdict.unknown(
                 "too-few-operations",
                 f"no {never_succeeded[0]} succeeded",
@@ -156,6 +157,12 @@ def _tally_arrays(names: Sequence[str], f: NDArray[Any], kind: NDArray[Any], err
     invocations = Counter({f: int(row[0]) for f, row in named if row[0]})
     by_f = {f: Counter(dict(zip(TYPES[1:], map(int, row[1:]), strict=True))) for f, row in named if row[1:].any()}
     return invocations, by_f, _shorten_errors(errors)
+
+
+def _reword_error(counted: str) -> str:
+    """Reword a key of the fact `errors`, which begins with the completion's type."""
+    type_, _, error = counted.partition(": ")
+    return f"{type_}: {reword_op_error(error)}"
 
 
 def _shorten_errors(texts: Counter[tuple[str, str]]) -> Counter[str]:

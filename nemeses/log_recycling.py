@@ -17,7 +17,8 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from splitbrain.harness.core.errors import Unsupported, summarize_error
+from splitbrain.harness.core.error_words import explain_error
+from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
@@ -56,7 +57,7 @@ class LogRecycling(Fault):
             if isinstance(answer, Unsupported):
                 return Outcome("skipped", str(answer), {"impossible": True})
             if isinstance(answer, BaseException):  # the target's code may fail in any way
-                why = describe_hook_bug("recycle_log", answer) or summarize_error(answer)
+                why = describe_hook_bug("recycle_log", answer) or explain_error(answer)
                 return Outcome("failed", f"{node} was not seen to recycle or to keep its log: {why}")
             outcomes[node] = msgspec.to_builtins(answer)
         return Outcome("injected", evidence={"mechanism": "recycle_log", "in_place": True, OUTCOMES_FIELD: outcomes})

@@ -18,7 +18,8 @@ from functools import partial
 from random import Random
 from typing import Any, ClassVar, cast
 
-from splitbrain.harness.core.errors import Definite, Indefinite, summarize_error
+from splitbrain.harness.core.error_words import explain_error
+from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.node_roles import list_data_nodes
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
@@ -84,11 +85,11 @@ async def _perform(action: Action, access: Access) -> dict[str, str]:
     try:
         await call_hook(action, access._replace(timeout_s=REQUEST_TIMEOUT_S))
     except (Definite, ConnectionRefusedError) as error:
-        return {"outcome": REFUSED, "why": summarize_error(error)}
+        return {"outcome": REFUSED, "why": explain_error(error)}
     except (Indefinite, ConnectionError, TimeoutError, EOFError) as error:
-        return {"outcome": INTERRUPTED, "why": summarize_error(error)}
+        return {"outcome": INTERRUPTED, "why": explain_error(error)}
     except Exception as error:  # the target's code may fail in any way, and then nothing shows that the action began
-        return {"outcome": FAILED, "why": summarize_error(error)}
+        return {"outcome": FAILED, "why": explain_error(error)}
     return {"outcome": COMPLETED}
 
 

@@ -21,6 +21,7 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.options import Option
@@ -243,7 +244,7 @@ class MembershipChange:
                 if clock.monotonic() > deadline:
                     return via, str(error), True
             except Exception as error:  # outcome unknown: the views decide
-                return via, str(error) or type(error).__name__, False
+                return via, str(error) or name_error(error), False
             await asyncio.sleep(POLL_INTERVAL_S)
 
     async def join(self) -> UndoEvidence:
@@ -266,7 +267,7 @@ class MembershipChange:
                     joined = await self._add_and_start(sorted(await self.views())[0])
                     break
                 except Exception as error:  # an error in the target's hook: fetch the views and try again
-                    why = str(error) or type(error).__name__
+                    why = str(error) or name_error(error)
             await asyncio.sleep(POLL_INTERVAL_S)
         problem = await self._await_service(deadline) if joined else why
         report: dict[str, NodeEvidence] = {name: {"out_s": round(out_s, 2), "joined": joined, "in_place": not problem}}
@@ -293,7 +294,7 @@ class MembershipChange:
                 self._sponsor = ""
             except Exception as error:  # the target's hook may fail in any way until the node listens
                 if clock.monotonic() > deadline:
-                    return f"`introduce` failed: {str(error) or type(error).__name__}"
+                    return f"`introduce` failed: {str(error) or name_error(error)}"
                 await asyncio.sleep(POLL_INTERVAL_S)
         return await self.running.serves(self.node.name, max(1.0, deadline - clock.monotonic()))
 

@@ -17,6 +17,7 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
 from splitbrain.harness.core.protocols.consequences import Consequence
@@ -139,7 +140,7 @@ class Upgrade(Fault):
         try:
             return {"says": await call_hook(running.target.version, running.access(node))}
         except Exception as error:  # the target's hook may raise anything, and the node may be down
-            return {"says": "", "no_answer": str(error) or type(error).__name__}
+            return {"says": "", "no_answer": str(error) or name_error(error)}
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Do nothing, unless a restart was interrupted."""

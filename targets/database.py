@@ -28,6 +28,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, ClassVar, Protocol, TypeVar
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.options import Option
@@ -142,7 +143,7 @@ class Database(Target):
         try:
             return await self.check_ready(access)
         except REQUEST_ERRORS as error:
-            return str(error) or type(error).__name__
+            return str(error) or name_error(error)
 
     async def primaries(self, site: Site) -> Leaders:
         return [node.name for node in await self.find_primaries(site, self.opt)]

@@ -16,6 +16,7 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite
 
 EARLY_CONNECT_TIMEOUTS_S = (0.2, 0.4)  # nothing is sent before there is a connection, so a retry repeats nothing
@@ -42,7 +43,7 @@ class JsonConnection:
         except ConnectionRefusedError:
             raise
         except OSError as error:  # includes TimeoutError
-            raise Definite(f"not sent, connection failed: {str(error) or type(error).__name__}") from error
+            raise Definite(f"not sent, connection failed: {str(error) or name_error(error)}") from error
 
     async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Open the TCP connection, retrying early: a SYN to a node that is just starting is lost, and Linux resends it only after 1 s."""
@@ -81,7 +82,7 @@ class JsonConnection:
             reusable = keep_alive
             return status, answer
         except (TimeoutError, OSError, EOFError, ValueError, asyncio.LimitOverrunError) as error:
-            reason = "timed out waiting for a response" if isinstance(error, TimeoutError) else str(error) or type(error).__name__
+            reason = "timed out waiting for a response" if isinstance(error, TimeoutError) else str(error) or name_error(error)
             raise Indefinite(f"sent, then: {reason}") from error
         finally:
             if not reusable:  # also if the caller was cancelled
@@ -103,7 +104,7 @@ class JsonConnection:
                 for line in filter(bytes.strip, lines):
                     yield msgspec.json.decode(line)
         except (OSError, EOFError, ValueError, asyncio.LimitOverrunError) as error:
-            raise Indefinite(f"sent, then: {str(error) or type(error).__name__}") from error
+            raise Indefinite(f"sent, then: {str(error) or name_error(error)}") from error
         finally:
             self.close()
 

@@ -11,6 +11,7 @@ import socket
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import AccessError as AccessError
 from splitbrain.harness.core.errors import Definite, Indefinite, ProtectionError, SetupError, SplitbrainError, UsageError, is_denied
 from splitbrain.harness.core.protocols.containers import Survey
@@ -36,7 +37,7 @@ async def diagnose_no_answer(
     if (tls_error := await diagnose_tls(name, access.endpoint(port), access.connection_options, preamble)) is not None:
         return AccessError(tls_error.seen, tls_error.left, tls_error.way_out)
     tls_hint = "; if it does not use TLS, omit the options tls, cert, key and ca" if uses_tls(access.options) else ""
-    text = str(error).removeprefix("not sent: ") or type(error).__name__
+    text = str(error).removeprefix("not sent: ") or name_error(error)
     if isinstance(error, Definite) and REPLY.match(str(error)):
         hint = "resolve that error, which is the server's own; a proxy in between must pass status queries on"
         return SetupError(f"{name} answers the preflight check with an error: {text}", NOTHING_TOUCHED, hint)

@@ -10,6 +10,7 @@ from splitbrain.checkers.availability.outages import Measured
 from splitbrain.checkers.availability.requests import Requests
 from splitbrain.checkers.availability.spans import SECOND, to_seconds
 from splitbrain.harness.core.durations import format_latency
+from splitbrain.harness.core.error_words import reword_op_error
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 
@@ -32,7 +33,7 @@ def _shorten_error(error: str) -> str:
     """Return the server's or the library's words, without the client's classification."""
     for prefix in ("no-client: ", "Definite: ", "Indefinite: ", "not sent: "):
         error = error.removeprefix(prefix)
-    return textwrap.shorten(error, MAX_ERROR_CHARS, placeholder=" …")
+    return textwrap.shorten(reword_op_error(error), MAX_ERROR_CHARS, placeholder=" …")
 
 
 class Findings:

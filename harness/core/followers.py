@@ -10,6 +10,7 @@ import asyncio
 import re
 from collections.abc import Callable, Sequence
 
+from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import Definite, NotLeader, summarize_error
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -43,7 +44,7 @@ async def ask_ready(target: Target, access: Access) -> str | None:
             raise
         if await _is_another_serving(target, access):
             return None
-        return f"no node serves as the leader ({summarize_error(error)})"
+        return f"no node serves as the leader ({explain_error(error)})"
 
 
 async def _is_another_serving(target: Target, access: Access) -> bool:

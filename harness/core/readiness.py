@@ -8,17 +8,18 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
+from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError
 from splitbrain.harness.core.followers import ask_ready, learn_starting_refusals
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.node_roles import get_non_target_nodes, list_serving_nodes, make_target_site
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.target import BASE_OPTIONS, Access, Target
-from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.core.util.log_tail import quote_log
 from splitbrain.harness.core.util.user_code import PROGRAMMING_ERRORS, call_hook, describe_hook_bug, to_user_error
@@ -171,13 +172,16 @@ async def run_while_majority_lives(step: Awaitable[T], cluster: Cluster, grace_s
 
 
 async def _announce_awaited(awaited: Mapping[str, str], deadline: Deadline, events: EventSink) -> None:
-    """Emit an event `awaiting` now and then for each node that is not ready, with its last reply."""
-    begun = clock.monotonic()
+    """Emit an event `awaiting` for each node that is not ready, with its last reply; again only if more than its numbers change."""
+    announced: set[tuple[str, str]] = set()
     await asyncio.sleep(ANNOUNCE_AFTER_S)
     while True:
-        progress = f"{clock.monotonic() - begun:.0f} of {deadline.limit_s:.0f} s"
         for node, reply in awaited.items():
-            events.emit("awaiting", {"node": node, "says": f"waiting for {node} ({progress}): {' '.join(reply.split())}"})
+            gist = (node, re.sub(r"\d+", "", reply))
+            if gist not in announced:
+                announced.add(gist)
+                says = f"waiting for {node} (up to {deadline.limit_s:.0f} s): {' '.join(reply.split())}"
+                events.emit("awaiting", {"node": node, "says": says})
         await asyncio.sleep(ANNOUNCE_EVERY_S)
 
 
@@ -233,7 +237,7 @@ async def _poll_until_ready(
             user_error = to_user_error(error)
             if user_error is not None and isinstance(error, PROGRAMMING_ERRORS):
                 raise user_error from error
-            answer = user_error.seen if user_error is not None else f"{type(error).__name__}: {error}"
+            answer = user_error.seen if user_error is not None else explain_error(error)
         if answer is None:
             del awaited[access.node.name]
             return None

@@ -16,6 +16,7 @@ import h2.connection
 import h2.events
 import h2.exceptions
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.recording.operations import classify_answer
 from splitbrain.harness.recording.recorded import Headers, RecordedRequest
@@ -40,7 +41,7 @@ def send_again(request: RecordedRequest, application: Services) -> Answer:
             return build_answer(request, *exchange(connection, request, time.monotonic() + limit_s))
     except (OSError, http.client.HTTPException, h2.exceptions.H2Error) as error:
         reason = error.strerror or str(error) if isinstance(error, OSError) else ""  # the other errors quote the answer
-        return Answer("unsure", f"no answer ({reason or type(error).__name__})", method=request.method, path=request.target)
+        return Answer("unsure", f"no answer ({reason or name_error(error)})", method=request.method, path=request.target)
 
 
 def describe_answer(answer: Answer) -> str:

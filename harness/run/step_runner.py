@@ -16,6 +16,7 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, Op
 from splitbrain.harness.core.protocols.workload import Workload
@@ -92,7 +93,7 @@ class StepRunner:
                     "step", {"number": number, "action": step.action, "do": get_step_kind(step), "done": not problem, "says": problem}
                 )
         except (OSError, EOFError, Definite, Indefinite) as error:  # a timeout is an OSError
-            message = f"the nodes did not follow the steps: {str(error) or type(error).__name__}"
+            message = f"the nodes did not follow the steps: {str(error) or name_error(error)}"
             raise SetupError(
                 message,
                 f"the steps before are recorded in {self.folder}",

@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Protocol
 from urllib.parse import parse_qsl
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, SplitbrainError, summarize_error
 from splitbrain.harness.core.host_headers import Hosts, find_accepted_host
 from splitbrain.harness.core.masking import mask, register_secrets
@@ -195,7 +196,7 @@ class Session:
                 return self._send(template._replace(headers={"Accept": BROWSER_ACCEPT, **template.headers}), wants_data=False)
             return answer
         except (OSError, http.client.HTTPException) as error:
-            return Answer("unsure", f"no answer ({getattr(error, 'strerror', '') or str(error)[:100] or type(error).__name__})")
+            return Answer("unsure", f"no answer ({getattr(error, 'strerror', '') or str(error)[:100] or name_error(error)})")
 
     def _send(self, template: HttpTemplate, wants_data: bool) -> Answer:
         default = templates.parse_service(self._suite.service) if self._suite.service else None

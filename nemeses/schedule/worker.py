@@ -14,6 +14,7 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import SplitbrainError, Unsupported
 from splitbrain.harness.core.fault_gate import Clearance
 from splitbrain.harness.core.op import Op
@@ -82,7 +83,7 @@ class NemesisWorker:
                 return await self._heal(op)
             return await self._inject(op)
         except (SplitbrainError, OSError, TimeoutError) as error:  # the agent or the cluster died, so the outcome is unknown
-            return _completion(op, Outcome("unknown", str(error).partition("\n")[0] or type(error).__name__), op.value)
+            return _completion(op, Outcome("unknown", str(error).partition("\n")[0] or name_error(error)), op.value)
 
     async def _inject(self, op: Op) -> Op:
         if why := self.clearance.explain_refusal(op.f, op.value["params"]):

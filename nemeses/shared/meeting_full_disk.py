@@ -11,7 +11,8 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from splitbrain.harness.core.errors import Definite, Indefinite, summarize_error
+from splitbrain.harness.core.error_words import explain_error
+from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.maintenance import Action
 from splitbrain.harness.core.util.deadlines import scale_limit
@@ -51,7 +52,7 @@ class FullDiskMeeting:
                 if complaint := await self._call(self._actions.press, node):
                     return str(complaint)
             except REQUEST_ERRORS as error:
-                return summarize_error(error)
+                return explain_error(error)
         return ""
 
     async def await_evidence(self) -> str:
@@ -102,7 +103,7 @@ class FullDiskMeeting:
                 if complaint := await self._call(self._actions.press, node):
                     self.met.setdefault(node, str(complaint))
             except REQUEST_ERRORS as error:
-                self._note_if_about_space(node, summarize_error(error))
+                self._note_if_about_space(node, explain_error(error))
             await asyncio.sleep(POLL_S)
 
     def _note_if_about_space(self, node: str, text: str) -> None:

@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 import requests
 import urllib3
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.urls import SERVER_NAME
@@ -85,7 +86,7 @@ def translate_errors() -> Iterator[None]:
             raise ConnectionRefusedError("not sent: the connection failed") from error
         if isinstance(error, requests.ConnectTimeout):
             raise Definite("not sent: connecting timed out") from error
-        raise Indefinite(f"no usable answer: {type(error).__name__}") from error
+        raise Indefinite(f"no usable answer: {name_error(error)}") from error
     except exceptions.ACLPermissionDenied as error:
         raise Denied(_shorten(error)) from error
     except exceptions.ConsulException as error:

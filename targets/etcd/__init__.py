@@ -18,6 +18,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
@@ -207,7 +208,7 @@ class Etcd(Database):
             await client.open()
             await client.read("splitbrain/ready")
         except (OSError, Definite, Indefinite) as error:
-            return f"a linearizable read failed: {str(error) or type(error).__name__}"
+            return f"a linearizable read failed: {str(error) or name_error(error)}"
         finally:
             client.close()
         return None

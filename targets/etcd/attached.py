@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Container, Instance, OfferedLogin, Survey, find_option_value
@@ -134,7 +135,7 @@ async def delete_run_keys(site: Site, options: Mapping[str, Any], prefix: str) -
             await client.open()
             return await client.remove_prefix(prefix)
         except (OSError, Definite, Indefinite) as error:
-            errors.append(f"{display_name(node)}: {str(error) or type(error).__name__}")
+            errors.append(f"{display_name(node)}: {str(error) or name_error(error)}")
         finally:
             client.close()
     raise Indefinite("; ".join(errors))

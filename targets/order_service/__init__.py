@@ -17,6 +17,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
@@ -140,7 +141,7 @@ class OrderService(Target):
                     await client.close()
             status = await self._status(access)
         except (OSError, RedisError, asyncio.IncompleteReadError) as error:
-            return f"{access.node.role}: {str(error) or type(error).__name__}"
+            return f"{access.node.role}: {str(error) or name_error(error)}"
         return None if status["ready"] else str(status["says"])
 
     async def _status(self, access: Access) -> Mapping[str, Any]:

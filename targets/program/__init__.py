@@ -15,6 +15,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.durations import AssumedSeconds
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import NotLeader, SetupError, UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.primary_support import NoPrimary
@@ -81,7 +82,7 @@ class Program(Target):
         except (SetupError, NotLeader):
             raise
         except Exception as error:  # any error that the program reports
-            return str(error) or type(error).__name__
+            return str(error) or name_error(error)
         finally:
             await client.close()
         return None

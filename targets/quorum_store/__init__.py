@@ -18,6 +18,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.options import Option
@@ -198,7 +199,7 @@ class QuorumStore(Target):
             await client.open()
             status = await client.status()
         except (OSError, asyncio.IncompleteReadError) as error:
-            return f"status: {str(error) or type(error).__name__}"
+            return f"status: {str(error) or name_error(error)}"
         finally:
             await client.close()
         return None if status["ready"] else str(status["says"])

@@ -17,6 +17,7 @@ from functools import cache
 from http import HTTPStatus
 from typing import Any, TypeVar
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.harness.core.urls import Server, is_by_url
@@ -134,7 +135,7 @@ def _translate_errors() -> Iterator[None]:
         text = f"{code}: {str(details.get('Message') or 'no message').rstrip('.')}"
         raise Refused(code, text) if code in REFUSALS else Indefinite(text) from error
     except Exception as error:  # also those of urllib3 and of the XML parser; the message would contain the relay's address
-        raise Indefinite(f"no usable answer: {type(error).__name__}") from error
+        raise Indefinite(f"no usable answer: {name_error(error)}") from error
 
 
 class Bucket:

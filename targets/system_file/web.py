@@ -13,6 +13,7 @@ from urllib.parse import urljoin, urlsplit
 
 import h11
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Indefinite
 from splitbrain.harness.core.protocols.addresses import list_present_addresses
 from splitbrain.harness.core.protocols.target import Access, Node
@@ -69,7 +70,7 @@ async def send_request(request: Request, access: Access, tls: ssl.SSLContext | N
     except h11.RemoteProtocolError as error:
         raise Indefinite("no answer (the connection ended without a complete HTTP response)") from error
     except OSError as error:
-        raise Indefinite(f"no answer ({error.strerror or str(error) or type(error).__name__})") from error
+        raise Indefinite(f"no answer ({error.strerror or str(error) or name_error(error)})") from error
 
 
 def _find_host_name(request: Request) -> str:

@@ -22,7 +22,8 @@ from splitbrain.harness.clusters.url.session import (
 )
 from splitbrain.harness.clusters.url.site import UrlSite
 from splitbrain.harness.core.durations import name_limit_option
-from splitbrain.harness.core.errors import SetupError, UsageError, is_denied, summarize_error
+from splitbrain.harness.core.error_words import explain_error
+from splitbrain.harness.core.errors import SetupError, UsageError, is_denied
 from splitbrain.harness.core.protocols.isolation import ISOLATION_TABLE_NOTE, MeasuresIsolation
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.target_loading import find_target_for_url, format_target_options
@@ -142,7 +143,7 @@ async def _heal(target: Target, include_running: bool, confirmed: bool) -> int:
     try:
         found = await call_hook(target.find_runs, UrlSite(target))
     except Exception as error:  # the target's code may fail in any way
-        raise SetupError(f"the runs' data cannot be listed: {summarize_error(error)}", "nothing was removed", "try again") from error
+        raise SetupError(f"the runs' data cannot be listed: {explain_error(error)}", "nothing was removed", "try again") from error
     records, places = {record.run_id: record for record in list_records()}, set(list_places(target))
     run_ids = sorted({*found, *(run_id for run_id, record in records.items() if places & set(record.places))})
     # Removing the data of a run in progress would make its system seem to lose writes. Only a run's own machine knows that it has ended.
@@ -182,6 +183,6 @@ async def _remove_run(target: Target, run_id: str) -> str:
     try:
         await call_hook(target.tidy, UrlSite(target, run_id), f"{run_id}-")
     except Exception as error:  # the target's code may fail in any way
-        return f"the data of run {run_id} could not be removed: {summarize_error(error)}" + (DENIED_HINT if is_denied(error) else "")
+        return f"the data of run {run_id} could not be removed: {explain_error(error)}" + (DENIED_HINT if is_denied(error) else "")
     delete_record(run_id)
     return ""

@@ -17,6 +17,7 @@ from sys import modules
 from typing import Any
 
 from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import SplitbrainError, is_denied
 from splitbrain.harness.core.node_roles import make_application_cluster, make_target_site
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSpec, ExcludedContainer
@@ -68,7 +69,7 @@ def data_prefix(run_id: str) -> str:
 
 
 def _describe(error: Exception) -> str:
-    text = error.seen if isinstance(error, SplitbrainError) else str(error) or type(error).__name__
+    text = error.seen if isinstance(error, SplitbrainError) else str(error) or name_error(error)
     return f"{text}; only a user with more privileges can remove it" if is_denied(error) else text
 
 

@@ -36,6 +36,7 @@ from splitbrain.harness.clusters.backends.node_locks import NodeLocks
 from splitbrain.harness.clusters.backends.stalls import explain_no_stalls, stall_nodes
 from splitbrain.harness.clusters.backends.stopping import StoppingNodes, has_exited
 from splitbrain.harness.clusters.backends.undo import PendingUndo, Undo
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import LostError, SplitbrainError, Unsupported
 from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, Say
 from splitbrain.harness.core.protocols.fault_backend import (
@@ -320,7 +321,7 @@ class AgentBackend(AgentSession):
             try:
                 results[token] = await self.undo(token)
             except (SplitbrainError, OSError, TimeoutError) as error:  # continue with everything else, including nodes that are down
-                harness_problems.append(str(error).partition("\n")[0] or type(error).__name__)
+                harness_problems.append(str(error).partition("\n")[0] or name_error(error))
         try:
             # As a safety net, let the agent undo whatever it still holds.
             await self._call("heal")

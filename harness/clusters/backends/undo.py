@@ -13,6 +13,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Any
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.fault_backend import UndoEvidence
 
@@ -59,7 +60,7 @@ class PendingUndo:
             try:
                 evidence = await undo()
             except (SplitbrainError, OSError, TimeoutError) as error:
-                evidence = {"exercised": False, "in_place": False, "why": str(error).partition("\n")[0] or type(error).__name__}
+                evidence = {"exercised": False, "in_place": False, "why": str(error).partition("\n")[0] or name_error(error)}
             if evidence["in_place"]:  # otherwise the final heal tries again
                 del self._undo[token]
             return [evidence]

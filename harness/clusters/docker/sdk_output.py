@@ -25,7 +25,7 @@ from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGon
 from splitbrain.harness.clusters.docker.created import SDK_FOLDER, read_first_file
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.watch import DOCKER_ERRORS
-from splitbrain.harness.core.errors import summarize_error
+from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.protocols.cluster import Emit, SdkOutput
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util.sdk_output import VARIABLE, Tail, make_piece
@@ -116,7 +116,7 @@ class AttachedOutput:
             except NotFound:  # a job that has ended and removed itself
                 continue
             except DOCKER_ERRORS as error:
-                self._warn((node.name,), summarize_error(error))
+                self._warn((node.name,), explain_error(error))
                 continue
             path = find_output_path(inspection)
             if path and is_hidden(path, inspection):
@@ -130,7 +130,7 @@ class AttachedOutput:
                 self._unread += earlier or [SdkOutput(file.nodes, make_piece(file.path, 0, b""), is_earlier=True)]
                 self._files.append(file)
             except READ_ERRORS as error:
-                self._warn(file.nodes, f"{file.path}: {summarize_error(error)}")
+                self._warn(file.nodes, f"{file.path}: {explain_error(error)}")
 
     async def prepare_start(self, nodes: Sequence[str]) -> None:
         """Read these nodes' files, which their next start may empty."""
@@ -155,7 +155,7 @@ class AttachedOutput:
                 except READ_ERRORS as error:
                     self._failures[file] += 1
                     if self._failures[file] == REPORTED_FAILURES:
-                        self._warn(file.nodes, f"{file.path}: {summarize_error(error)}")
+                        self._warn(file.nodes, f"{file.path}: {explain_error(error)}")
 
     def _warn(self, nodes: Sequence[str], why: str) -> None:
         self._emit("untested", {"says": f"assertions of {' and '.join(nodes)} could not be read, so a failed one may be missing: {why}"})

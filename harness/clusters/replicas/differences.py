@@ -23,7 +23,7 @@ from typing import Any, NamedTuple, TypeVar
 import msgspec
 
 from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
-from splitbrain.harness.core.errors import summarize_error
+from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.leader_groups import list_node_names
 from splitbrain.harness.core.protocols.capabilities import Replica, client_of, is_blocking, missing
 from splitbrain.harness.core.protocols.target import Access, Node, Target
@@ -94,7 +94,7 @@ async def snapshot_replicas(target: Target, accesses: Sequence[Access], prefix: 
                 return f"no answer within {limit_s:g} s"
             return dump_task.result()
         except Exception as error:  # any error of any client counts as no answer
-            return summarize_error(error)
+            return explain_error(error)
         finally:
             dump_task.cancel()  # do not wait for it: closing the client of a silent node may take as long as asking it
 

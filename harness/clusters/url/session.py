@@ -28,7 +28,8 @@ from splitbrain.harness.clusters.admission import (
 from splitbrain.harness.clusters.attached.records import Record, create_record, delete_record
 from splitbrain.harness.clusters.clients.unix_sockets import connect
 from splitbrain.harness.clusters.url.site import UrlSite
-from splitbrain.harness.core.errors import AccessError, SetupError, SplitbrainError, StartingError, UsageError, is_denied, summarize_error
+from splitbrain.harness.core.error_words import explain_error
+from splitbrain.harness.core.errors import AccessError, SetupError, SplitbrainError, StartingError, UsageError, is_denied
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.isolation import TABLE_CONNECTIONS
@@ -98,10 +99,10 @@ async def inspect_servers(target: Target, unreached: list[Server] | None = None)
     except Exception as error:  # a client library may fail in any way, especially if another kind of server answers
         servers = ", ".join(server.label for server in target.servers)
         if is_denied(error):
-            message = f"{servers} refuses a query of the preflight check: {summarize_error(error)}"
+            message = f"{servers} refuses a query of the preflight check: {explain_error(error)}"
             raise AccessError(message, NOTHING_WRITTEN, "grant the privilege that the server names, or use another user") from error
         raise to_user_error(error) or SetupError(
-            f"{servers} gave no usable answer: {summarize_error(error)}", NOTHING_WRITTEN, NO_ANSWER_HINT
+            f"{servers} gave no usable answer: {explain_error(error)}", NOTHING_WRITTEN, NO_ANSWER_HINT
         ) from error
 
 

@@ -14,6 +14,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.node_roles import list_controllers
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.cluster import Cluster
@@ -73,7 +74,7 @@ class Running(NamedTuple):
         try:
             return await asyncio.wait_for(call_hook(self.target.in_sync, self.access(node)), limit_s)
         except Exception as error:  # whatever the target's hook raises, the node is not known to have caught up
-            return describe_hook_bug("in_sync", error) or str(error) or type(error).__name__
+            return describe_hook_bug("in_sync", error) or str(error) or name_error(error)
 
 
 class View(NamedTuple):

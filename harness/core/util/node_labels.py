@@ -91,6 +91,14 @@ def name_services(nodes_event: Mapping[str, Any]) -> dict[str, str]:
     return {node: name for node, name in names.items() if meanings[name] == 1}
 
 
+def name_containers_by_service(text: str, services: Mapping[str, str]) -> str:
+    """Return the text with each of these containers called as in the Compose file. `services` maps a container to its service."""
+    numbered = {f"n{number}": container for number, container in enumerate(services, 1)}
+    roles = {node: services[container] or NO_SERVICE for node, container in numbered.items()}
+    names = {numbered[node]: name for node, name in name_services({"labels": numbered, "roles": roles}).items()}
+    return re.sub(r"[\w-]+(\.[\w-]+)*", lambda word: names.get(word[0], word[0]), text)
+
+
 def find_nodes_event(events: Any) -> Mapping[str, Any]:
     """Return a run's last event `nodes`, which covers all nodes that it has had; {} if there is none."""
     found = [event for event in events if event.get("event") == "nodes"]

@@ -8,7 +8,6 @@ own process group, so only the command interrupts it. If the command dies, the l
 from __future__ import annotations
 
 import contextlib
-import io
 import os
 import signal
 import sys
@@ -20,12 +19,12 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import NamedTuple, NoReturn
 
-from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.core.errors import SplitbrainError, summarize_error
 from splitbrain.harness.core.masking import get_registered_secrets, mask, register_secrets
 from splitbrain.harness.core.util.child_process import exit_with_parent
 from splitbrain.harness.core.util.interrupts import SIGNALS, defer_first_interrupt
 from splitbrain.harness.experiments.assessment.player import Attempt, Player, Unfit
+from splitbrain.harness.experiments.assessment.progress import hide_progress
 from splitbrain.harness.experiments.assessment.stage import Stage
 from splitbrain.harness.store.assessment import Part
 
@@ -135,11 +134,11 @@ def work_on_own_copy(brief: Brief, connection: Connection) -> None:
     resources = ExitStack()
     try:
         with _report_leaving(connection):
-            with _hide_progress():
+            with hide_progress():
                 stage = brief.stage.open_twin(resources)
             _play_rows(_make_player(brief._replace(stage=stage), connection), connection)
     finally:
-        with _hide_progress():
+        with hide_progress():
             resources.close()
 
 
@@ -204,15 +203,3 @@ def _report_leaving(connection: Connection) -> Iterator[None]:
 def _tell(connection: Connection, message: Message) -> None:
     with defer_first_interrupt(), contextlib.suppress(OSError):  # the command may be dead
         connection.send((message, get_registered_secrets()))
-
-
-@contextlib.contextmanager
-def _hide_progress() -> Iterator[None]:
-    """Print only the block's warnings. The first copy has said all the rest."""
-    printed = io.StringIO()
-    try:
-        with contextlib.redirect_stderr(printed):
-            yield
-    finally:
-        with contextlib.suppress(OSError):  # the terminal may be gone
-            print_notices(line for line in printed.getvalue().splitlines() if line.startswith("warning:"))

@@ -38,6 +38,7 @@ class Logbook:
         self.failed_run: RunEnd | None = None
         self.warned: set[str] = set()
         self._has_stopped = False
+        self._has_renewed = False
 
     def list_waiting(self) -> list[Part]:
         """Return the parts that have yet to be played, or to be finished."""
@@ -103,8 +104,11 @@ class Logbook:
                 part.not_played = reason
 
     def note_fresh_start(self, unfit: Unfit) -> None:
-        """Say why a copy is replaced. The verdict repeats it, unless that is routine."""
+        """Say why a copy is replaced. The verdict repeats it, unless that is routine, which is said only the first time."""
         if unfit.is_routine:
+            if not self._has_renewed:
+                self.say("note: whenever a failure has changed the copy, the next one waits for a fresh copy")
+            self._has_renewed = True
             return
         note = f"a fresh start, because {unfit.why}"
         self.say(f"note: {note}")

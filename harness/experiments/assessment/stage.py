@@ -15,6 +15,7 @@ from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import CopyDiscarded
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.experiments.assessment.progress import hide_progress
 from splitbrain.harness.experiments.assessment.room import Baseline
 from splitbrain.harness.experiments.assessment.services import Service, list_services
 from splitbrain.harness.experiments.assessment.untested import list_untested
@@ -56,9 +57,10 @@ class Stage:
         """Replace the copy. Raise SplitbrainError if the new one does not start, or has other services."""
         if not self.request.plan.compose_files:  # each run creates its own nodes
             return
-        with contextlib.suppress(CopyDiscarded), self._resources.pop_all():
-            raise CopyDiscarded
-        self._open_copy()
+        with hide_progress():
+            with contextlib.suppress(CopyDiscarded), self._resources.pop_all():
+                raise CopyDiscarded
+            self._open_copy()
 
     def prepare_twins(self) -> None:
         """Let further copies start as quickly as if this one had been removed before them."""
@@ -116,7 +118,7 @@ def await_health(service: Service, is_overdue: bool = False) -> str:
             service.adopt_survey(_survey_healthy_system(plan, before))
         except SplitbrainError as error:
             if is_overdue or clock.monotonic() >= deadline:
-                return mask(error.seen)
+                return mask(service.facts.project.name_by_service(error.seen, service.facts.located))
             clock.sleep(HEALTH_POLL_S)
         else:
             return ""

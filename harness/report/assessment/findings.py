@@ -187,7 +187,7 @@ def locate_action(action: str, override: Override | None) -> str:
     if action in override.applied:
         return f". {override.file} has this change"
     why = override.unapplied.get(action)
-    return f". You must do this yourself, since {why}" if why else ""
+    return f". This is left to you, since {why}" if why else ""
 
 
 def _advise_without_fix(symptom: Symptom) -> Iterator[Part]:

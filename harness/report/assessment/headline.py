@@ -78,8 +78,9 @@ def _list_costs(results: Results, service: AssessedService) -> Iterator[str]:
     played = [row for row in results.assessment if row.service == service.name]
     yield from _describe_missing_starts(played)
     rows = [row for row in played if row.valid is True]
-    if split := sum(map(has_two_primaries, rows)):
-        yield f"it has two primaries at once in {format_count(split, 'failure')} that it passes"
+    is_alarming = any(row.valid is False for row in played)  # the table has them, and the headline must stay short
+    if not is_alarming and (split := sum(map(has_two_primaries, played))):
+        yield f"it has two primaries at once in {format_count(split, 'failure')}"
     waiting = [row for row in rows if waits_for_node(row) and not row.stays_down]
     if service.nodes > 1 and service.no_takeover and any(get_expectation(row.failure) is Expectation.TAKEOVER for row in waiting):
         yield "nothing takes over from its primary"
@@ -104,6 +105,8 @@ def _describe_missing_starts(rows: Sequence[AssessedRow]) -> Iterator[str]:
 def _describe_unpromised(results: Results, service: AssessedService) -> str:
     """Return the end of a service's clause if it has losses that its manual or its project allows; else ""."""
     if service.cache:  # its clause says that it loses writes
+        return ""
+    if HARMS[LOST_WRITE] in _count_harms(results, [row for row in results.assessment if row.service == service.name]):  # likewise
         return ""
     clauses = []
     for row in (*results.assessment, *get_assessed(results).episodes):

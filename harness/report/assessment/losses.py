@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.check.assessed_row import has_lost_first_writes
+from splitbrain.harness.check.assessed_row import find_main_cost, has_lost_first_writes
 from splitbrain.harness.check.losses.write_account import may_hide_loss
 from splitbrain.harness.core.durations import format_upper_bound
 from splitbrain.harness.store.assessed_rows import AssessedRow
@@ -28,7 +28,8 @@ def format_loss_cell(row: AssessedRow, own: Results) -> str:
 
 def format_share(row: AssessedRow, own: Results) -> str:
     """Return how many writes a row has lost out of how many, as in `837 of 837`."""
-    share = f"{row.lost or 0:,} of {_count_acknowledged(own):,}"
+    total = row.lost if has_lost_all_before(row, own) else _count_acknowledged(own)
+    share = f"{row.lost or 0:,} of {total:,}"
     if any(map(may_hide_loss, own.at_end)):
         share = f"at least {share}"
     if any(counts.on_no_node and counts.of == "keys" for counts in own.at_end):  # only the last write of each can be missed
@@ -42,12 +43,18 @@ def format_span(row: AssessedRow, own: Results) -> str:
     if seconds is None:
         return ""
     time = f"{format_upper_bound(seconds).removesuffix('.0')} s"
-    if row.lost == _count_acknowledged(own):
-        return f"all {time} of writes"
+    is_all = row.lost == _count_acknowledged(own) or has_lost_all_before(row, own)
+    return f"all {time} of writes" if is_all else f"{time} of writes"
+
+
+def has_lost_all_before(row: AssessedRow, own: Results) -> bool:
+    """Return whether a row has lost exactly the writes from before its outage. Those that followed would only dilute its total."""
     bursts = [burst for counts in own.at_end for loss in counts.lost for burst in loss.bursts]
-    if len(bursts) == 1 and bursts[0].is_initial:
-        return f"the first {time}"
-    return f"{time} of writes"
+    cost = find_main_cost(own)
+    if len(bursts) != 1 or cost is None or cost.writes is None or not cost.writes.down_s:
+        return False
+    (burst,) = bursts
+    return burst.is_initial and burst.count == row.lost and cost.writes.from_s <= burst.to_s < cost.writes.to_s
 
 
 def rank_loss(row: AssessedRow, own: Results) -> tuple[bool, int]:

@@ -19,7 +19,7 @@ from splitbrain.harness.core.fixes import Override
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.util.node_labels import label_nodes
-from splitbrain.harness.report.assessment.findings import CLIENT_FIX_LABEL, COST_LABEL, UNKNOWN_COST, locate_action
+from splitbrain.harness.report.assessment.findings import COST_LABEL, UNKNOWN_COST, locate_action
 from splitbrain.harness.report.assessment.rows import (
     describe_absence,
     explain_unpromised_loss,
@@ -129,7 +129,7 @@ def _explain_client_options(results: Results, command: str) -> Iterator[str]:
     """Say what the options of the clients' fixes are for, since the user cannot put them into any project."""
     options = dict.fromkeys(option for fix in (*results.fixes, *results.cures) if fix.client for option in fix.options)
     if used := [f"-o {option}" for option in options if option in command]:
-        yield f"with {' '.join(used)}, the test's own clients behave as under `{CLIENT_FIX_LABEL}`; you must still change yours"
+        yield f"with {' '.join(used)}, the test's own clients behave as the fix for clients asks; you must still change yours"
 
 
 def _collect(results: Results, describe: Callable[[AssessedRow, Results], Iterable[str]]) -> list[str]:

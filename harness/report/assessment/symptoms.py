@@ -19,7 +19,7 @@ from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.protocols.failover_managers import NO_COORDINATOR, NO_FAILOVER
 from splitbrain.harness.core.restarts import STAYS_DOWN
-from splitbrain.harness.report.assessment.losses import format_share, format_span
+from splitbrain.harness.report.assessment.losses import format_share, format_span, has_lost_all_before
 from splitbrain.harness.report.assessment.rows import (
     REPLICAS_DIFFER,
     STALE_READ,
@@ -62,8 +62,10 @@ HARM_BY_MECHANISM: dict[str, Harm] = {
     restart_policies.MECHANISM: Harm.LEFT_DOWN,
     **dict.fromkeys((NO_FAILOVER, NO_COORDINATOR), Harm.OUTAGE),
 }
-NO_HARM_YET = "no write was lost this time"
-SPLIT_BRAIN_FIX = replace(DEPOSED_READS, says="a primary that has been replaced does not know it at once, so its clients may read old data")
+NO_HARM_YET = "no write was lost this time, but some can be"
+SPLIT_BRAIN_FIX = replace(
+    DEPOSED_READS, says="a replaced primary does not know that at once, so clients that still reach it may read old data or lose writes"
+)
 
 
 @dataclass
@@ -160,25 +162,29 @@ def _reword_loss(sentences: list[str], row: AssessedRow, own: Results) -> list[s
 
 
 def _describe_loss(row: AssessedRow, own: Results) -> str:
-    sentence = f"{format_share(row, own)} acknowledged writes {'was' if row.lost == 1 else 'were'} lost"
+    writes = "writes that it had acknowledged until then" if has_lost_all_before(row, own) else "acknowledged writes"
+    sentence = f"{format_share(row, own)} {writes} {'was' if row.lost == 1 else 'were'} lost"
     if span := format_span(row, own):
         sentence += f" ({span})"
     return "; ".join(filter(None, [sentence, _warn_of_older_data(own)]))
 
 
 def _warn_of_older_data(own: Results) -> str:
-    return "that goes back to the test's first write, so older data may be lost too" if has_lost_first_writes(own) else ""
+    return "that includes the test's very first write, so data of any age can be lost" if has_lost_first_writes(own) else ""
 
 
 def _add_two_primaries(symptoms: list[Symptom], row: AssessedRow, own: Results) -> None:
     """Tell of two primaries with the violation that they go with, or else as a symptom of their own."""
-    if any(TWO_PRIMARIES in symptom.types for symptom in symptoms):
-        return
     nodes = sorted({node for period in own.several_primaries for node in period.nodes})
     time = "until the end of the test" if row.two_primaries_remain else f"for {format_brief_time(row.two_primaries_s)}"
-    says = f"{' and '.join(nodes)} claimed to be primary at once, {time}"
-    if symptoms and symptoms[0].harm in (Harm.LOSS, Harm.WRONG_ANSWERS):
-        symptoms[0].says += f"; {says}"
+    who = f"the nodes {' and '.join(nodes)} both" if len(nodes) == 2 else f"several of the nodes {', '.join(nodes)}"
+    says = f"{who} claimed the primary's role {time}"
+    related = [symptom for symptom in symptoms if TWO_PRIMARIES in symptom.types]
+    related += [symptom for symptom in symptoms if symptom.harm in (Harm.LOSS, Harm.WRONG_ANSWERS)]
+    if related and related[0].harm is Harm.BROKEN_NODE:  # its sentence may end with a quoted log line
+        related[0].says = f"{says}; {related[0].says}"
+    elif related:
+        related[0].says += f"; {says}"
     else:
         symptoms.append(Symptom(row, Harm.SPLIT_BRAIN, says, fixes=[SPLIT_BRAIN_FIX]))
 

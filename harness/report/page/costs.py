@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from splitbrain.harness.core.error_words import reword_op_error
 from splitbrain.harness.core.fault_costs import FaultCost, Outage
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report.fault_costs import describe_precision, describe_steps, find_worst_row, list_cost_rows
@@ -65,4 +66,4 @@ def _describe_outage(outage: Outage) -> str:
         text += " on some keys"
     if not outage.ended:
         text += ", until the load ended"
-    return f"{text}; commonest error: {outage.error}" if outage.error else text
+    return f"{text}; commonest error: {reword_op_error(outage.error)}" if outage.error else text

@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from typing import Any
 
+from splitbrain.harness.core.error_words import reword_op_error
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.service import is_answer, is_read_only_txn
 from splitbrain.harness.run.workers.interpreter import SECOND
@@ -154,5 +155,5 @@ class ApplicationRecovery:
 
 def _describe_errors(load: _NodeLoad) -> str:
     errors = Counter(filter(None, load.errors))
-    commonest = CLASSIFICATION.sub("", errors.most_common(1)[0][0])
+    commonest = reword_op_error(CLASSIFICATION.sub("", errors.most_common(1)[0][0]))
     return f"{errors.total()} of its last {len(load.errors)} requests failed, most often with: {commonest}"

@@ -13,7 +13,7 @@ from typing import Any
 
 from splitbrain.harness.clusters.attached.run_data import data_prefix
 from splitbrain.harness.core.behind import PROBE_CONNECTIONS, PROBE_KEY, PROBED_EVENT
-from splitbrain.harness.core.errors import summarize_error
+from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.node_roles import list_serving_nodes
 from splitbrain.harness.core.protocols.capabilities import Register, Set, client_of, is_blocking, missing
 from splitbrain.harness.core.protocols.fault import Running
@@ -101,7 +101,7 @@ class DatabaseProbe:
                 client = self._make_client(scale_limit(FIRST_TIMEOUT_S))
                 return await asyncio.wait_for(self._read_back(client), limit_s)
             except Exception as error:  # the target's client may fail in any way
-                problem = summarize_error(error)
+                problem = explain_error(error)
             finally:
                 await _close(client)
         self._events.emit("untested", {"says": f"a cache could hide lost writes, since the database could not be read directly: {problem}"})
@@ -132,7 +132,7 @@ class DatabaseProbe:
                     await client.open()
                 await self._send(client, number)
         except Exception as error:  # the target's client may fail in any way
-            problem = summarize_error(error)
+            problem = explain_error(error)
         if is_recorded:
             self._record(number, start, is_ok=not problem)
         if not problem and self._idle_client is None:

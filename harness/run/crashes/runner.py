@@ -26,7 +26,8 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from splitbrain.harness.core.errors import SetupError, SplitbrainError, Unsupported, summarize_error
+from splitbrain.harness.core.error_words import explain_error
+from splitbrain.harness.core.errors import SetupError, SplitbrainError, Unsupported
 from splitbrain.harness.core.followers import ask_ready
 from splitbrain.harness.core.leader_groups import LeaderGroups
 from splitbrain.harness.core.node_roles import list_serving_nodes, make_target_site
@@ -349,7 +350,7 @@ class CrashRunner:
             limit_s = scale_limit(ACTION_LIMIT_S)
             await asyncio.wait_for(call_hook(action, self.access(self.node)._replace(timeout_s=limit_s)), limit_s)
         except Exception as error:  # the target's code may fail in any way, and does if its node is crashed
-            return f"{name} failed: {summarize_error(error)}"
+            return f"{name} failed: {explain_error(error)}"
         return ""
 
     async def _inject_at_hit(self, crash: Crash, hit: Hit, activity: asyncio.Task[str], outcome: CrashOutcome) -> Reason | None:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.error_words import reword_op_error
 from splitbrain.harness.core.generators.basic import EXHAUSTED
 from splitbrain.harness.core.generators.core import Answer, Context, Generator, Thread
 from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
@@ -89,7 +90,7 @@ class Session:
 
     def describe_last_error(self) -> str:
         """Return a clause with the newest error of an operation, or ""."""
-        return next((f"; the last error was: {op.error}" for op in reversed(self.ops) if op.error), "")
+        return next((f"; the last error was: {reword_op_error(str(op.error))}" for op in reversed(self.ops) if op.error), "")
 
     def reconnect(self) -> None:
         """Make each client open a new connection at once, after the node was restarted."""

@@ -13,7 +13,8 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from splitbrain.harness.clusters.attached.run_data import data_prefix
 from splitbrain.harness.clusters.services import WEB_PROXIES
-from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError, summarize_error
+from splitbrain.harness.core.error_words import explain_error, name_error
+from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import Emit, Say
 from splitbrain.harness.core.protocols.entry_point import AdaptsToEntryPoint, EntryPoint
 from splitbrain.harness.core.protocols.fault import Running
@@ -164,7 +165,7 @@ async def _attempt(request: Request, access: Access) -> str:
     try:
         await request(access)
     except Exception as error:  # the target's code may fail in any way
-        return _describe_error(error) or type(error).__name__
+        return _describe_error(error) or name_error(error)
     return ""
 
 
@@ -179,4 +180,4 @@ def _describe_error(error: Exception) -> str:
     if isinstance(error, Definite | Indefinite):
         text = " ".join(str(error).removeprefix("not sent: ").split())
         return text.partition(" LINE 1: ")[0]  # PostgreSQL goes on to quote the statement
-    return summarize_error(error)
+    return explain_error(error)

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.errors import summarize_error
+from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.fixes import RISKS_EVENT, FoundRisk, RecordedRisks, Risk
 from splitbrain.harness.core.protocols.failover_managers import UNMANAGED_EVENT
 from splitbrain.harness.core.protocols.target import Access, Target
@@ -95,4 +95,4 @@ async def _ask(hook: RiskHook, access: Access) -> _Answer:
     except msgspec.ValidationError as error:
         return _Answer(error=f"the target's {hook.__name__} must return a list of Risk: {error}")
     except Exception as error:  # the settings only explain a verdict, so nothing here may end the run
-        return _Answer(error=describe_hook_bug(hook.__name__, error) or str(error) or summarize_error(error))
+        return _Answer(error=describe_hook_bug(hook.__name__, error) or str(error) or explain_error(error))

@@ -36,7 +36,8 @@ def obtain_consent(decision: Decision) -> None:
     if system is not None:
         if not decision.request.plan.target:
             print_notices(_describe_detection(decision, system))
-        print_notices(f"warning: {text}" for text in _list_warnings(decision, system))
+        facts = decision.facts
+        print_notices(f"warning: {facts.project.name_by_service(text, facts.located)}" for text in _list_warnings(decision, system))
     print_notices(describe_derived_settings(decision))
     if system is not None and system.answered:  # otherwise the run's process decides
         _confirm(system.to_survey(), system.writes, decision.request.confirmed)
@@ -70,7 +71,7 @@ def _describe_detection(decision: Decision, system: SystemReport) -> Iterator[st
         if service.is_cluster:
             yield f"note: {service.title} is a cluster of an unknown system, and is not tested; see docs/guides/any-system.md"
     members = ", ".join(f"{row.name} ({row.role or 'node'})" for row in system.nodes)
-    yield f"{system.title}: {members}"
+    yield f"{system.title}: {project.name_by_service(members, decision.facts.located)}"
     if system.entry_points and not plan.via:
         proxy = system.entry_points[0].service
         yield f"note: the load goes directly to the nodes; --via {proxy} sends it through {proxy}"

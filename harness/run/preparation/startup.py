@@ -20,7 +20,7 @@ from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.launchers import is_idle, name_program
 from splitbrain.harness.run.preparation import late_members
-from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport
+from splitbrain.harness.run.preparation.survey import BROKEN_PREFIX, ProjectReport, SystemReport
 from splitbrain.harness.store.plan import Plan
 
 # Until a container has run for this long, its replicas may still be connecting, or its entry point may not have started the server.
@@ -53,6 +53,7 @@ def await_startup(plan: Plan, inspect: Callable[[], ProjectReport], needs_health
             elif project.systems and all(system.answered for system in project.systems):
                 forbidding = None
             signs = _list_late_members(plan, project, began) + _list_startups(project, began, needs_health, needs_system)
+            signs = [(project.name_by_service(reason.removeprefix(BROKEN_PREFIX), plan), limit_s) for reason, limit_s in signs]
             if not any(wait.should_retry(*each) for each in signs):
                 return _note_absent_members(forbidding or project)
         clock.sleep(STARTUP_POLL_S)

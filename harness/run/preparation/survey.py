@@ -36,6 +36,7 @@ from splitbrain.harness.clusters.entry_points import EntryPointRow, list_entry_p
 from splitbrain.harness.clusters.kubernetes.faults.unsupported import UNSUPPORTED_EFFECTS
 from splitbrain.harness.clusters.logins import remember_refusal, settle_logins
 from splitbrain.harness.core.coordination import Coordination
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import (
     AccessError,
     Definite,
@@ -60,12 +61,14 @@ from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.target_loading import load_target_class, read_target_options
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import Deadline
+from splitbrain.harness.core.util.node_labels import name_containers_by_service
 from splitbrain.harness.core.util.user_code import call_hook, to_user_error
 from splitbrain.harness.run.preflight.fault_notices import EFFECTS_NEEDING_OWN_NODES
 from splitbrain.harness.run.preparation.application import Api, ApplicationReport, OpenApi, inspect_application
 from splitbrain.harness.run.preparation.coordinators import locate_coordinators
 from splitbrain.harness.run.preparation.relations import inspect_separately, note_outside_manager
 from splitbrain.harness.run.preparation.unknown_services import UnknownService, find_unknown_services
+from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import load_cluster_class, supports_workload
 
 if TYPE_CHECKING:
@@ -250,6 +253,12 @@ class ProjectReport(msgspec.Struct):
     containers: dict[str, Container] = {}
     unknown_services: list[UnknownService] = []
 
+    def name_by_service(self, text: str, plan: Plan) -> str:
+        """Return the text with the names of the user's file, if the plan is on a copy. Its containers' names mean nothing to them."""
+        if plan.copy is None:
+            return text
+        return name_containers_by_service(text, {each.name: each.service for each in (*self.containers.values(), *self.unknown)})
+
 
 def describe_independent(systems: Sequence[SystemReport]) -> str:
     """Return the problem if one target has several of these systems, since it would treat all their servers as one; else ""."""
@@ -416,7 +425,7 @@ async def _inspect_system(
     except TimeoutError:
         report.wrong, report.way_out, report.silent = f"it did not answer within {deadline.limit_s:g} s", "see its logs", True
     except (Definite, Indefinite, OSError) as error:
-        report.wrong, report.way_out = f"the preflight check failed: {str(error) or type(error).__name__}", "see its logs"
+        report.wrong, report.way_out = f"the preflight check failed: {str(error) or name_error(error)}", "see its logs"
         report.silent = True
     except Exception as error:  # the target's code may fail in any way
         known = to_user_error(error) or SetupError(f"the preflight check failed: {summarize_error(error)}", way_out="please report this")

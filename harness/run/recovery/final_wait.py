@@ -22,7 +22,8 @@ from splitbrain.harness.check.final_reads.final_wait import IN_SYNC, LIMIT, MIN_
 from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
 from splitbrain.harness.clusters.replicas.differences import format_missing_elements
 from splitbrain.harness.core import generators as gen
-from splitbrain.harness.core.errors import UsageError, summarize_error
+from splitbrain.harness.core.error_words import explain_error
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.not_leader import NOT_LEADER, is_not_leader
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.target import Access, Target
@@ -52,7 +53,7 @@ async def wait_until_in_sync(target: Target, accesses: Sequence[Access], limit_s
         except Exception as error:  # the target's code may fail in any way; the error is shown
             if bug := describe_hook_bug("in_sync", error):
                 raise UsageError(bug, way_out="fix that method") from error
-            return summarize_error(error)
+            return explain_error(error)
         if answer is not None and not isinstance(answer, str):
             message = f"the target's in_sync returned {answer!r:.60}, which is neither None nor text"
             raise UsageError(message, way_out="return None if the node has caught up, else what it lacks")

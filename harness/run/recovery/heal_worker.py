@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import LostError, SplitbrainError
 from splitbrain.harness.core.op import FAIL, OK, Op
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, HealEvidence
@@ -75,7 +76,7 @@ class HealWorker:
             self.lost = error
             return _make_failed_heal_evidence(error.seen)
         except (SplitbrainError, OSError, TimeoutError) as error:  # a node cannot be started: still check whether it serves
-            return _make_failed_heal_evidence(str(error).partition("\n")[0] or type(error).__name__)
+            return _make_failed_heal_evidence(str(error).partition("\n")[0] or name_error(error))
 
     def retire(self) -> None:
         """Do nothing: a nemesis has no client to replace."""

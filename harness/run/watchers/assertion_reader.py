@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
-from splitbrain.harness.core.errors import summarize_error
+from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, SdkOutput
 from splitbrain.harness.core.util import clock
@@ -87,7 +87,7 @@ class AssertionReader:
             self._now, began_s = self._events.now(), clock.monotonic()
             self._is_behind = self._take(outputs)
         except Exception as error:  # a host that is lost, an agent that restarts: the next poll may get it all
-            self.problem = summarize_error(error)
+            self.problem = explain_error(error)
             log.info("assertions: %s", self.problem)
             return None
         self.problem = ""

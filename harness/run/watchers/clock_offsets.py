@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.clusters.backends.agent import AgentBackend
+from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.util import clock
@@ -38,7 +39,7 @@ async def watch_clocks(plane: FaultPlane, nodes: Sequence[str], emit: Emit) -> N
             answer = await plane.read("offsets", nodes=pids)
             fields = compute_offsets(answer["nodes"], sent_ns, clock.time_ns())
         except Exception as error:  # lost host, restarting agent: these figures are only for the report
-            fields = {"nodes": {}, "unread": dict.fromkeys(nodes, str(error).partition("\n")[0] or type(error).__name__)}
+            fields = {"nodes": {}, "unread": dict.fromkeys(nodes, str(error).partition("\n")[0] or name_error(error))}
         # Forget the pids of nodes that could not be read, so that the next turn looks them up again.
         pids = {node: node_pids for node, node_pids in pids.items() if node in fields["nodes"]}
         emit("offset", fields)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from splitbrain.harness.check.safeguards.dead_answers import ROLE_ANSWER
 from splitbrain.harness.check.timeline.failovers import GROUP_FAILOVER_EVENT
 from splitbrain.harness.check.timeline.primary_polls import FIRST_POLLS_NS, GROUPS_EVENT, PRIMARY_CHANGED
-from splitbrain.harness.core.errors import summarize_error
+from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.leader_groups import LeaderGroups
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.primary_support import can_name_primary
@@ -123,7 +123,7 @@ class PrimaryWatcher:
         except TimeoutError:
             self.problem = "the poll for the primary timed out"
         except Exception as error:  # the target's code may fail while its nodes are broken
-            self.problem = f"the poll for the primary failed: {summarize_error(error)}"
+            self.problem = f"the poll for the primary failed: {explain_error(error)}"
             self._report_bug(error)
         else:
             unexplained = sorted(details.silent - self._active.down)

@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.check.timeline.primary_polls import TERM_ENDED
+from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.followers import ask_ready
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.fault import Running
@@ -35,7 +36,7 @@ async def probe_node(running: Running, node: str, limit_s: float) -> str | None:
     try:
         reply = await asyncio.wait_for(ask_ready(running.target, running.access(node)), scale_limit(limit_s))
     except Exception as error:  # the target's code may fail while its nodes are broken
-        return f"{type(error).__name__}: {error}"
+        return explain_error(error)
     return None if reply is None else str(reply)
 
 

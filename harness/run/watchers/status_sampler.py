@@ -16,6 +16,7 @@ from typing import Any, Protocol, runtime_checkable
 import msgspec
 
 from splitbrain.harness.check.explanations.run_failures import HOOK_FAILED
+from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import UsageError, summarize_error
 from splitbrain.harness.core.masking import mask_value
 from splitbrain.harness.core.node_roles import make_target_site
@@ -148,7 +149,7 @@ class NodeSampler:
         except Exception as error:  # a client library raises its own exceptions while a node is down
             self._calls += 1
             self._failures += 1
-            self._last_error = "it timed out" if isinstance(error, TimeoutError) else summarize_error(error)
+            self._last_error = "it timed out" if isinstance(error, TimeoutError) else explain_error(error)
             # Unlike a node that is down, a status without the expected field or number needs a change of the hook.
             if describe_hook_bug(HOOK, error) or type(error) in (KeyError, IndexError, ValueError):
                 self._problems.report("failed", _describe_failure(f"the target's {HOOK}", error))

@@ -101,7 +101,7 @@ async def test_unresponsive_nodes_are_reported_and_not_waited_for():
     target = Held(held, wrong={"n1": ConnectionRefusedError("refused"), "n2": "silent"})
     seen = await asyncio.wait_for(snapshot_replicas(target, target.accesses(), "p-", 0.05), 5)
     assert seen.dumps == {"n3": {"p-a": 1}}
-    assert seen.silent == {"n1": "ConnectionRefusedError: refused", "n2": "no answer within 0.05 s"}
+    assert seen.silent == {"n1": "refused", "n2": "no answer within 0.05 s"}
     closing = Held(held, wrong={"n2": "silent"}, client=NeverCloses)
     seen = await asyncio.wait_for(snapshot_replicas(closing, closing.accesses(), "", 0.05), 5)
     assert set(seen.silent) == {"n1", "n2", "n3"}

@@ -145,3 +145,9 @@ def test_every_declared_fix_has_a_cost():
             if place is not None and len(call.args) <= place and "cost" not in [keyword.arg for keyword in call.keywords]:
                 costless.append(f"{file}:{call.lineno}")
     assert not costless and all(repair.cost for repair in REPAIRS)
+
+
+def test_the_writes_after_an_erasure_do_not_dilute_its_total(tmp_path):
+    assessment = SimulatedAssessment(tmp_path).play("power-cut", lost=(0, 5), down_s=8)
+    (cells,), lost = read_cells(finish(assessment)), assessment.truly_lost["power-cut"]
+    assert f"{lost} of {lost}," in cells["lost writes"]

@@ -18,11 +18,12 @@ def test_wait_for_recovery_is_no_part_of_the_fault(tmp_path, monkeypatch):
         ready_s, steps_down_s = 1.5, 0.2
 
     monkeypatch.setattr(readiness, "ANNOUNCE_AFTER_S", 0.2, raising=False)
+    monkeypatch.setattr(readiness, "ANNOUNCE_EVERY_S", 0.1)
     [fault], events = run_schedule(tmp_path, Rewinding, CUT)
     assert fault.end - fault.start < 1.2e9
     assert [event["phase"] for event in events if "phase" in event] == ["healthy", "fault", "heal", "recover", "settle", "final"]
     [awaited] = [event["says"] for event in events if event["event"] == "awaiting"]
-    assert awaited.startswith("waiting for n1 (") and awaited.endswith("of 10 s): it is rewinding")
+    assert awaited.startswith("waiting for n1 (") and awaited.endswith("10 s): it is rewinding")
     rejoins = measure_rejoins(fault, events)
     assert max(rejoins["n2"], rejoins["n3"]) < 1 < rejoins["n1"] < 2.5
 

@@ -19,7 +19,8 @@ from splitbrain.harness.clusters.docker.logs.files import MAX_FETCHED_BYTES, lis
 from splitbrain.harness.clusters.docker.logs.output import LoggedStream
 from splitbrain.harness.clusters.docker.logs.writer import LogWriter
 from splitbrain.harness.clusters.docker.watch import DOCKER_ERRORS
-from splitbrain.harness.core.errors import SetupError, SplitbrainError, summarize_error
+from splitbrain.harness.core.error_words import explain_error
+from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.masking import mask_output
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.registry import find
@@ -78,7 +79,7 @@ def store_logs_on_failure(engine: Engine, copy: Copy, store: Path) -> Iterator[N
         try:
             outcome = _store_logs(engine, copy, folder, error)
         except (*DOCKER_ERRORS, SplitbrainError) as failure:  # it must not replace the first error
-            outcome = f"the services' logs could not be stored: {summarize_error(failure)}"
+            outcome = f"the services' logs could not be stored: {explain_error(failure)}"
         error.left = "; ".join(filter(None, [error.left, outcome]))
         raise
 

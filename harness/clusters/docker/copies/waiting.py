@@ -37,7 +37,7 @@ GRACE_S = 10.0  # for a health check before the set-up command, and for what is 
 DEFAULT_CHECK_INTERVAL_S = 30.0  # Docker's
 MAX_RESTARTS = 9  # Docker's delays before one more add up to nearly a minute
 LOOP_RESTARTS = 5  # after so many, a container is in a loop
-POLL_INTERVAL_S, FIRST_PROGRESS_S, PROGRESS_INTERVAL_S = 0.25, 2.0, 10.0
+POLL_INTERVAL_S, FIRST_PROGRESS_S = 0.25, 2.0
 ENDLESS_LOOP = re.compile(r"\s*while (true|:|sleep \w+)\s*[;\n](?!.*\b(break|exit|exec)\b).*\bdone[;\s]*", re.DOTALL)
 BARE_SHELL = re.compile(r"(\S*/)?(ba|da|a)?sh")
 # The official images run this script until the real server replaces it. Their temporary server listens only inside the container.
@@ -76,6 +76,7 @@ class ReadinessWait:
         self._prepared: set[tuple[str, str]] = set()
         self._unhealthy_since: dict[str, float] = {}
         self._restarts_when_alone: dict[str, int] = {}
+        self._announced: set[str] = set()
         self.notes: dict[str, str] = {}  # by service
 
     def wait(self, is_starting: Callable[[], bool] = lambda: False, needs_health: bool = True) -> None:
@@ -96,10 +97,16 @@ class ReadinessWait:
             self._check_restarts([container for container, _ in waiting])
             if not deadline.left():
                 self._give_up(waiting, deadline.limit_s)
-            if waiting and time.monotonic() >= report_at:
-                self._say("waiting: " + "; ".join(dict.fromkeys(f"{_get_service(container)} {why}" for container, why in waiting)))
-                report_at = time.monotonic() + PROGRESS_INTERVAL_S
+            if time.monotonic() >= report_at:
+                self._announce(waiting, deadline.limit_s)
             time.sleep(POLL_INTERVAL_S)
+
+    def _announce(self, waiting: list[tuple[Inspection, str]], limit_s: float) -> None:
+        """Say what is awaited, as far as that is news."""
+        clauses = dict.fromkeys(f"{_get_service(container)} {why}" for container, why in waiting)
+        if news := [clause for clause in clauses if clause not in self._announced]:
+            self._say(f"waiting up to {limit_s:.0f} s: {'; '.join(news)}")
+            self._announced.update(news)
 
     def report_failed_service(self) -> None:
         """Raise SetupError if a container has failed. When Compose gives up on one, it does not say why."""

@@ -25,7 +25,7 @@ from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
 from splitbrain.harness.clusters.docker.logs import probe
 from splitbrain.harness.clusters.docker.logs.writer import LogWriter
 from splitbrain.harness.clusters.docker.watch import DOCKER_ERRORS
-from splitbrain.harness.core.errors import summarize_error
+from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.util.deadlines import scale_limit
 
 POLL_INTERVAL_S, SEARCH_INTERVAL_S, ANSWER_TIMEOUT_S, CLOSE_TIMEOUT_S = 0.2, 2.0, 60.0, 3.0
@@ -99,7 +99,7 @@ class LogFiles:
             self._poll()
             self._since = time.time() + self._engine.clock_ahead_s
         except DOCKER_ERRORS as error:
-            self._warn(f"the servers' log files are not collected: {summarize_error(error)}")
+            self._warn(f"the servers' log files are not collected: {explain_error(error)}")
         else:
             self._thread.start()
 
@@ -135,7 +135,7 @@ class LogFiles:
             self._poll()
         except DOCKER_ERRORS as error:
             if not self._closing.is_set():
-                self._warn(f"the servers' log files are no longer collected: {summarize_error(error)}")
+                self._warn(f"the servers' log files are no longer collected: {explain_error(error)}")
 
     def _poll(self) -> None:
         for node, snapshot in dict(self._snapshots).items():  # another thread may add a node

@@ -263,7 +263,7 @@ async def test_only_a_point_at_the_edge_of_a_record_needs_padded_values(world, c
 async def test_an_activity_that_fails_explains_why_its_point_did_not_come(world):
     add_merge(world, None, OSError("no space"))
     world.is_hit, crash = False, Crash("maintenance", "kill", SYNC, action="merge")
-    assert (await world.runner.try_crash(crash)).missed == Reason("not-reached", "merge failed: OSError: no space")
+    assert (await world.runner.try_crash(crash)).missed == Reason("not-reached", "merge failed: no space")
     world.watch.arm.assert_awaited_once_with(crash, "n1")
 
 

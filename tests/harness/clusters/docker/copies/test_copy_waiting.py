@@ -112,7 +112,7 @@ STARTS = {
 def test_the_wait_ends_exactly_when_the_service_is_ready(world, start):
     assert not world.wait(db=change(*STARTS[start]))
     assert world.now == STARTS[start][1]
-    assert "db" in world.said[0]
+    assert "db" in world.said[0] and len(set(world.said)) == len(world.said)
 
 
 @pytest.mark.parametrize(
