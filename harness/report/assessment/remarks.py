@@ -7,6 +7,7 @@ import math
 import re
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import reduce
 
 from msgspec.structs import replace
 
@@ -165,7 +166,9 @@ def _label_by_part(results: Results, sentences: Iterable[str]) -> list[str]:
     labelled = []
     for sentence in sentences:
         sources = [own for own in results.parts.values() if sentence in (*own.warnings, *own.left_behind)]
-        labelled += [label_nodes(_name_by_service(sentence, own), own.names) for own in sources] or [sentence]
+        labelled += [label_nodes(_name_by_service(sentence, own), own.names) for own in sources]
+        if not sources:  # it is about the time between two parts, so it can name only containers
+            labelled.append(reduce(_name_by_service, results.parts.values(), sentence))
     return list(dict.fromkeys(labelled))
 
 

@@ -189,7 +189,7 @@ def _format_downtime(row: AssessedRow, own: Results) -> str:
     elif waits_for_end(row):
         text = WHILE_IT_LASTS
     elif outage.precision_s > MAX_UNSTATED_PRECISION_S:
-        text += f" ±{outage.precision_s:.1f}"
+        text += f" ±{format_seconds(outage.precision_s)}"
     if outage.keys:
         text += ", some keys"
     if outage.others_s >= MAX_UNSTATED_PRECISION_S and not waits_for_node(row) and not waits_for_end(row):

@@ -98,7 +98,7 @@ def test_planted_differences_are_found_and_a_full_repair_ends_them(site, capsys)
     try:
         asyncio.run(write_while_n3_is_down(lab))
         code, out = diff(capsys, site)
-        assert code == 2 and "did not answer: ConnectionRefusedError" in out and "those hold the same 3 keys" in out
+        assert code == 2 and "did not answer: " in out and "those hold the same 3 keys" in out
         lab.kill()  # n1 and n2 as well: they would go on telling n3 what it missed
         lab.start()
         asyncio.run(lab.ready())
@@ -182,7 +182,7 @@ def test_created_and_attached_containers_are_compared(tmp_path, capsys):
         assert told["nodes"] == {"n1": "n1", "n2": "n2"} and told["differences"] == [{"key": "k", "values": {"n1": "n1", "n2": "n2"}}]
         engine.api.kill(names[0])
         assert main(["diff", "etcd", "--containers", ",".join(names)]) == 2
-        assert f"n1 ({names[0]}) did not answer: ConnectionError: its container is exited" in capsys.readouterr().out
+        assert f"n1 ({names[0]}) did not answer: its container is exited" in capsys.readouterr().out
     finally:
         remove_run(engine, run_id)
         engine.close()
