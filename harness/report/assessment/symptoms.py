@@ -157,8 +157,12 @@ def _reword_loss(sentences: list[str], row: AssessedRow, own: Results) -> list[s
     is_qualified = "defect" in own.tested or any(reason.code == LOSS_NOT_ACCEPTED for reason in own.reasons)
     if row.failure != EPISODES and find_losing_fault(own) is not None and not is_qualified:
         return [_describe_loss(row, own), *sentences[1:]]
-    span = format_span(row, own)
-    return [*sentences, f"the loss spans {span}" if span else "", _warn_of_older_data(own)]
+    reworded = list(sentences)
+    if has_lost_all_before(row, own):
+        reworded.append(f"that is {format_share(row, own)} from before the outage")
+    if span := format_span(row, own):
+        reworded.append(f"the loss spans {span}")
+    return [*reworded, _warn_of_older_data(own)]
 
 
 def _describe_loss(row: AssessedRow, own: Results) -> str:

@@ -214,7 +214,7 @@ async def test_convergence_needs_answers_from_all_nodes():
     assert format_convergence(told) == [
         "replicas: not all nodes could be compared at the end; largest difference seen: 0 entries",
         "  healed at 0.0 s: not seen to converge before the end",
-        "  n3 did not answer: ConnectionRefusedError: down",
+        "  n3 did not answer: down",
     ]
     run.target.wrong.clear()
     await run.look(1.0)

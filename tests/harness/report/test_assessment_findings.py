@@ -57,7 +57,7 @@ def test_a_loss_has_its_total_and_its_span(tmp_path, lost):
     assert share in cells["lost writes"] and share in read_what(finding) and share in make_report(results).describe_headline()
     words = cells["lost writes"].split()
     assert float(words[words.index("s") - 1]) == pytest.approx(last_s - first_s, abs=0.3)
-    assert ("older data" in read_what(finding)) == (lost[0] == 0)
+    assert ("any age" in read_what(finding)) == (lost[0] == 0)
     assert cells["writes down"] != "0 s"
 
 
