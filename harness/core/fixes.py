@@ -23,6 +23,7 @@ Mechanism = Literal[
     "replica-read",
     "paused-read",
     "stale-read",
+    "outage",
 ]
 
 
@@ -45,7 +46,7 @@ class Risk(msgspec.Struct, frozen=True, omit_defaults=True):
     """A setting that can lose writes or give stale reads. A verdict names it only if the evidence fits one of its mechanisms.
 
     mechanisms  how it does harm: "failover", "lone-primary", "lone-copy", "crash", "power-cut", "torn-page", "full-disk",
-                "replica-crash", "partition", "replica-read", "paused-read" or "stale-read"; see targets/FIXES.md
+                "replica-crash", "partition", "replica-read", "paused-read", "stale-read" or "outage"; see targets/FIXES.md
     says        the setting's current value and its consequence, in one sentence without a period
     action      what to change, likewise
     options     the target's options that make this change, each as NAME=VALUE

@@ -26,6 +26,8 @@ class Admission(msgspec.Struct, frozen=True):
     has_restart_policy  Docker restarts its primary after a crash; without a primary, each data node
     roles               those that the survey has found for the data nodes
     without_data        the containers that `topology` counts as data nodes, although the survey has found that they store nothing
+    replicas            that of the survey
+    without_replica     the containers of `Survey.without_replica`
     controller          the container of `Survey.controller`
     addressing          whether the primary of a copy can get another address
     coordination        that of the survey, with the names of containers
@@ -49,3 +51,5 @@ class Admission(msgspec.Struct, frozen=True):
     addressing: Addressing = Addressing()
     untraced: str = ""
     coordination: Coordination = Coordination()
+    replicas: int = 0
+    without_replica: tuple[str, ...] = ()

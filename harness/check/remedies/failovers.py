@@ -1,10 +1,11 @@
-"""Advises on a row in which nobody replaced the primary, or in which writes stopped without the coordinators."""
+"""Advises on a row in which nobody replaced the primary, or in which writes stopped without the coordinators or one replica."""
 
 from __future__ import annotations
 
 import msgspec
 
 from splitbrain.harness.check.jobs.case import Case
+from splitbrain.harness.check.remedies.fixes import list_outage_risks
 from splitbrain.harness.check.timeline.inquiries import list_missed_takeovers
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.coordinators import COORDINATOR_DOWN
@@ -17,6 +18,7 @@ from splitbrain.harness.store.accepted_rows import OUTAGE_TYPES
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 
+REPLICA_RESTART = "replica-restart"
 NEEDS_SERVICES = Change(obstacle="it needs further services")
 SPREAD_COORDINATORS = Fix(
     "writes need the coordinators",
@@ -57,10 +59,12 @@ def _list_outage_cures(case: Case, plan: Plan, results: Results) -> list[Fix]:
     if plan.failure == COORDINATOR_DOWN:
         demotions = [msgspec.convert(event["cure"], Fix) for event in case.context.events if event["event"] == DEMOTED_EVENT]
         return demotions or [SPREAD_COORDINATORS]
+    expects_takeover = get_expectation(plan.failure) is Expectation.TAKEOVER
+    cures = list_outage_risks(case.context.events) if expects_takeover or plan.failure == REPLICA_RESTART else []
     is_replaced = any(cost.new_primary for cost in results.availability)  # by something that the survey has missed
-    if get_expectation(plan.failure) is not Expectation.TAKEOVER or is_replaced:
-        return []
-    return [_advise_manager(event["usual_manager"]) for event in case.context.events if event["event"] == UNMANAGED_EVENT]
+    if expects_takeover and not is_replaced:
+        cures += [_advise_manager(event["usual_manager"]) for event in case.context.events if event["event"] == UNMANAGED_EVENT]
+    return cures
 
 
 def _advise_manager(example: str) -> Fix:

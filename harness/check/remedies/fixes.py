@@ -86,6 +86,11 @@ def list_standing_risks(events: Events) -> list[Fix]:
     return [_make_fix(found, "", serving, events) for found in _read_recorded(events).standing]
 
 
+def list_outage_risks(events: Events) -> list[Fix]:
+    """Return the risks that this run recorded, and by which writes stop while one node is away."""
+    return _list_risks(events, ["outage"])
+
+
 def can_spread_crash_loss(events: Events) -> bool:
     """Return whether the system has several servers, and a setting by which a mere crash of one loses writes."""
     return len(_list_serving(events)) > 1 and bool(_list_risks(events, ["crash"]))

@@ -11,12 +11,12 @@ from splitbrain.harness.core.failures.restarts import crash_primary, explain_no_
 from splitbrain.harness.core.failures.steps import (
     ABSENCE_S,
     RESTART_S,
-    choose_isolation,
     explain_no_controller,
     explain_no_replica,
     hit_controller,
     hit_primary,
     hit_replica,
+    isolate_primary,
 )
 from splitbrain.harness.core.protocols.addresses import ONLY_IN_COPY
 
@@ -78,9 +78,9 @@ FAILURES = (
         says="{primary} is isolated",
         manual=(
             "The primary is cut off from the other containers, while the clients still reach it. "
-            "A single server is cut off from its clients."
+            "If it has the only replica, it is cut off from the clients too."
         ),
-        steps=lambda layout: [hit_primary(layout, ABSENCE_S, choose_isolation(layout))],
+        steps=lambda layout: [isolate_primary(layout)],
         needs=(),
         copy_only="",
         must_be_named=False,

@@ -14,7 +14,7 @@ class Layout(NamedTuple):
     primaries   how many of its data nodes are primary; 0 if it has no leader, or its target cannot name one
     fails_over  something should replace a failed primary
     has_front   the load goes through another container: an application or a proxy
-    without_data  the containers that a selector would take for replicas, although they store nothing
+    without_data  the containers that a selector would take for replicas, although they store nothing of the run's
     has_restart_policy  Docker restarts the primary after a crash
     controller  the container that chooses the primaries, if it is none itself
     addressing  whether the primary can get another address
@@ -22,6 +22,7 @@ class Layout(NamedTuple):
     coordination  all containers that choose the primary, and the failover manager
     may_wait_long  nobody depends on the system, so its primary may stay away for as long as its manager's timers need
     max_outage_s  the user's limit on downtime, or 0
+    is_unreplicated  only the primary holds the run's data, however many nodes there are
     """
 
     data_nodes: int
@@ -37,16 +38,19 @@ class Layout(NamedTuple):
     coordination: Coordination = Coordination()
     may_wait_long: bool = False
     max_outage_s: float = 0.0
+    is_unreplicated: bool = False
 
     @property
     def has_replicas(self) -> bool:
         """Whether some of its nodes follow a primary."""
-        return 0 < self.primaries < self.data_nodes
+        return 0 < self.primaries < self.data_nodes and not self.is_unreplicated
 
     def explain_no_takeover(self) -> str:
         """Return why nothing takes over from a node that fails, or "" if something should."""
         if self.data_nodes == 1:
             return "it has only one node"
+        if self.is_unreplicated:
+            return "its data is on only one node"
         if self.primaries and not self.has_replicas:
             return "its primaries have no replicas"
         if self.primaries and not self.fails_over:
@@ -55,6 +59,8 @@ class Layout(NamedTuple):
 
     def select_primary(self) -> str:
         """Return the node selector for a failure of the primary. Without replicas, any one node may stand in."""
+        if self.is_unreplicated and self.data_nodes > 1:  # the failure of another node would show nothing
+            return "primary"
         return "primary" if self.has_replicas else "primary-or-one"
 
     def name_primary(self) -> str:

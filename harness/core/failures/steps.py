@@ -39,9 +39,14 @@ def hit_controller(layout: Layout, fault: str) -> Step:
     return {"fault": fault, "target": layout.controller or "primary-or-one", "for": ABSENCE_S + layout.failover_s}
 
 
-def choose_isolation(layout: Layout) -> str:
-    """Return the fault that isolates a node. A server without peers can be cut off only from those who use it."""
-    return "clients" if layout.data_nodes == 1 and not layout.has_front else "partition"
+def isolate_primary(layout: Layout) -> Step:
+    """Return the step that isolates the primary. One that needs no peers notices only that it is cut off from those who use it."""
+    if layout.has_front:
+        return hit_primary(layout, ABSENCE_S, "partition")
+    has_peers = layout.data_nodes > 1 or bool(layout.without_data)  # they may forward requests to it
+    if layout.is_unreplicated and has_peers:
+        return hit_primary(layout, ABSENCE_S, "partition", clients_with="others")
+    return hit_primary(layout, ABSENCE_S, "clients" if layout.data_nodes == 1 else "partition")
 
 
 def explain_no_replica(layout: Layout) -> str:

@@ -241,6 +241,8 @@ class Survey(NamedTuple):
     data_folders  node -> the folders in which its server says that it keeps data; a node that does not tell is left out
     cache       the setting by which every server's persistence is explicitly switched off; "" if there is none
     without_data  the nodes that look like its servers but store nothing, such as arbiters
+    replicas    how many nodes will hold the run's data; 0 if all do. With 1, the rows await no takeover
+    without_replica  the nodes that hold data, but are known to get none of the run's; no row takes one of them for a replica
     controller  the node that now chooses the primaries, if it is none itself; an assessment then kills it too
     coordination  for built-in targets: all nodes that choose the primary; the containers of `Instance.helpers` count without being named
     has_default_persistence  the system often serves as a cache, and every server has its default settings, which lose writes in a crash
@@ -276,6 +278,8 @@ class Survey(NamedTuple):
     controller: str = ""
     coordination: Coordination = Coordination()
     has_default_persistence: bool = False
+    replicas: int = 0
+    without_replica: tuple[str, ...] = ()
 
 
 def parse_start_time(text: object) -> float:

@@ -121,11 +121,13 @@ class PlannedLoad(NamedTuple):
     workload  its name; "" outside a run, as in `look` and `heal`
     options   all of the workload's options (-w)
     keys      its topics or sets, each without the prefix of `site.run_id` and a hyphen; None if it does not name them in advance
+    replicas  the `replicas` of the survey for which the run's faults were chosen; 0 if there was none
     """
 
     workload: str = ""
     options: Mapping[str, Any] = {}
     keys: Sequence[str] | None = None
+    replicas: int = 0
 
 
 class Access(NamedTuple):

@@ -149,12 +149,13 @@ class Setup(NamedTuple):
             self.target.elections and admission.fails_over,
             self.failover_s,
             has_front,
-            admission.without_data,
+            (*admission.without_data, *admission.without_replica),
             admission.controller,
             addressing=admission.addressing,
             no_recycling=self.target.explain_no_recycling(),
             has_restart_policy=admission.has_restart_policy,
             coordination=admission.coordination,
+            is_unreplicated=admission.replicas == 1,
             may_wait_long=not self.plan.is_borrowed,
             max_outage_s=parse_max_outage(self.plan.max_outage, self.failover_s) or 0.0,
         )
@@ -260,7 +261,7 @@ def set_up(plan: Plan, sweep: SweepSettings | None = None) -> Setup:
     plan, sql_options = _draw_sql(settle_load_style(plan), target)
     implied_options = {**sql_options, **imply_set_options(plan, sweep is not None), **imply_row_options(plan, target)}
     options = read_options(workload.options, {**implied_options, **plan.workload_options}, f"workload {workload.name}")
-    target.planned_load = PlannedLoad(workload.name, options, workload.list_planned_keys(options))
+    target.planned_load = PlannedLoad(workload.name, options, workload.list_planned_keys(options), plan.admission.replicas)
     check_fit(target, workload, options)
     list_invariants(target)  # a mistake in them is reported before any node starts
     nodes = [] if plan.attach else target.node_names(plan.nodes)

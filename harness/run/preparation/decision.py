@@ -198,6 +198,8 @@ def _admit(request: Request, facts: Facts, system: SystemReport | None) -> Admis
         fails_over=system.fails_over,
         topology=_choose_topology(request, facts, system),
         without_data=tuple(row.name for row in system.nodes if row.serves and row.stores_nothing),
+        replicas=system.replicas,
+        without_replica=system.without_replica,
         controller=system.controller,
         coordination=system.coordination,
         roles=tuple(row.role for row in system.list_data_nodes()),

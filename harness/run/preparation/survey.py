@@ -137,11 +137,12 @@ class SystemReport(msgspec.Struct):
     cache       the setting by which its persistence is explicitly switched off
     stores_nothing  why it has no write to lose, as a clause; "" if it stores data
     controller  the container of `Survey.controller`
+    without_replica  the containers of `Survey.without_replica`
     coordination  that of the `Survey`, with the names of containers
     decision    filled in by `look`
 
-    `reaches`, `hidden`, `risk`, `fails_over`, `may_be_starting`, `has_default_persistence`, `free_connections` and `connections_per_client`
-    are those of the `Survey`.
+    `reaches`, `hidden`, `risk`, `fails_over`, `may_be_starting`, `has_default_persistence`, `replicas`, `free_connections` and
+    `connections_per_client` are those of the `Survey`.
     """
 
     target: str
@@ -189,6 +190,8 @@ class SystemReport(msgspec.Struct):
     coordination: Coordination = Coordination()
     has_default_persistence: bool = False
     stores_nothing: str = ""
+    replicas: int = 0
+    without_replica: tuple[str, ...] = ()
 
     @property
     def title(self) -> str:
@@ -483,6 +486,7 @@ def _apply_survey(report: SystemReport, survey: Survey) -> None:
         row.data_folders = tuple(survey.data_folders.get(row.node, ()))
     report.manager, report.absent_members = survey.manager, list(survey.absent_members)
     report.controller = next((row.name for row in report.nodes if row.node == survey.controller), "")
+    report.without_replica = tuple(row.name for row in report.nodes if row.node in survey.without_replica)
     report.workload = survey.workload or report.workload
     report.suggested, report.schedule, report.failover_s = list(survey.faults), survey.schedule, survey.failover_s
     if len(report.nodes) == 1:  # one node has no peers to be partitioned from
@@ -490,7 +494,7 @@ def _apply_survey(report: SystemReport, survey: Survey) -> None:
     report.holds, report.fails_over = survey.holds, survey.fails_over
     report.warnings, report.answered, report.unsafe = list(survey.warnings), True, bool(survey.unsafe)
     report.may_be_starting, report.cache = survey.may_be_starting, survey.cache
-    report.has_default_persistence = survey.has_default_persistence
+    report.has_default_persistence, report.replicas = survey.has_default_persistence, survey.replicas
     report.wrong = survey.unsafe or (survey.trouble and f"{BROKEN_PREFIX}{survey.trouble}")
     report.way_out = report.wrong and (survey.way_out or ("test a copy of it" if survey.unsafe else REPAIR_HINT))
 
