@@ -119,6 +119,10 @@ class Consul(Database):
             f"DELETE /v1/kv/{folder}?recurse",
         ]
 
+    def list_assumptions(self) -> Sequence[str]:
+        """Return the consistent mode, which a client must ask for in each read."""
+        return ["?consistent for reads (in the default mode, a deposed leader may answer)"] if self.opt["reads"] == "consistent" else []
+
     def snapshot_logs(self) -> SnapshotLogs:
         """Return the messages of its Raft library, in snapshot.go and raft.go."""
         return SnapshotLogs(

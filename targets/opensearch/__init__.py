@@ -93,6 +93,7 @@ class Opensearch(Database):
     failover_s: ClassVar[float] = start.CHECK_RETRIES * (start.CHECK_TIMEOUT_S + 1) + 1
     settle_s: float = 2.0
     _overrides: Sequence[str] = ()
+    _replicas = 0  # of the run's index, besides its primary shard
 
     client_type = OpensearchClient
     fully_replicated = False
@@ -149,11 +150,23 @@ class Opensearch(Database):
             await topology.check_may_delete(connection)
             if node.instance is not None:
                 self._overrides = await limits.list_overrides(connection, index, await preflight.list_durabilities(connection))
-            await topology.create_index(connection, index)
+            self._replicas = await topology.create_index(connection, index)
 
     def list_overrides(self) -> Sequence[str]:
         """Return what `set_up` has found."""
         return self._overrides
+
+    def list_assumptions(self) -> Sequence[str]:
+        """Return the replicas of the run's index, and how its clients read."""
+        assumptions = []
+        if self._replicas:
+            default = "" if self._replicas == 1 else " (the default is 1)"
+            assumptions.append(f"indexes with number_of_replicas={self._replicas}{default}")
+        if self.planned_load.workload == "set":
+            assumptions.append("a refresh before each search")
+        elif self.opt["reads"] == "confirmed":
+            assumptions.append("an update to confirm each read (a get may be stale)")
+        return assumptions
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if all copies of the run's shard have started: each then gets every write before it is acknowledged."""

@@ -93,6 +93,11 @@ class Zookeeper(Database):
         root = topology.run_root(prefix)
         return [f"create and setData {root}", f"create, setData, delete and multi below {root}", f"delete {root}, after its descendants"]
 
+    def list_assumptions(self) -> Sequence[str]:
+        """Return what the run's clients do before a read, and no driver does by itself."""
+        before = {"quorum": "a write", "sync": "a sync"}.get(self.opt["reads"])
+        return [f"{before} before each read (in an ensemble, a plain read may be stale)"] if before else []
+
     def explain_write_loss(self) -> str:
         """Return which option gives up durability, or ""."""
         return "" if self.opt["fsync"] else "with -o fsync=false, a power cut may lose acknowledged writes"

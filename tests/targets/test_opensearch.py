@@ -2,15 +2,17 @@
 
 import contextlib
 import json
+import re
 import secrets
 import socket
+from unittest.mock import AsyncMock
 
 import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.target_loading import create_target_for_urls
-from splitbrain.targets.opensearch import Opensearch
+from splitbrain.targets.opensearch import Opensearch, topology
 from splitbrain.targets.opensearch.client import MAX_ATTEMPTS, MAX_WRITERS
 from tests.targets.loopback_nodes import scripted_server
 from tests.targets.tls_servers import NODE, get_refusal, make_site, make_target
@@ -172,3 +174,12 @@ def test_detection_finds_the_server_but_not_its_tools():
     instance = Opensearch.recognise(Container(name="db", processes=(("bash",), server), env={"OPENSEARCH_INITIAL_ADMIN_PASSWORD": "p"}))
     assert (instance.ports["client"], instance.options) == (9201, {"user": "admin", "password": "p"})
     assert Opensearch.recognise(Container(name="db", processes=(("java", "org.opensearch.tools.launchers.TempDirectory"),))) is None
+
+
+@pytest.mark.parametrize(("nodes", "assumed"), [(1, []), (2, ["number_of_replicas=1"]), (4, ["number_of_replicas=2"])])
+async def test_the_verdict_hears_how_many_replicas_the_index_has(monkeypatch, nodes, assumed):
+    monkeypatch.setattr(topology, "list_copies", AsyncMock(return_value=[{"primary": True, "state": "STARTED"}]))
+    target = make_target("opensearch")
+    with scripted_server(OK, (200, json.dumps({"number_of_data_nodes": nodes})), OK, OK) as (port, _):
+        await target.set_up(make_site(port))
+    assert re.findall(r"number_of_replicas=\d", str(target.list_assumptions())) == assumed
