@@ -2,7 +2,7 @@
 
 Ready      a broker counts itself as live, and is in sync for the run's topics; a controller accepts connections
 Primary    the leader of the run's topics, which have one partition each and the same replicas
-Options    acks, transaction_timeout; user, password and mechanism for SASL
+Options    acks, replicas, transaction_timeout; user, password and mechanism for SASL
 Promises   see PROMISES
 
 Detection loads this module for every project, so those that need kafka-python are imported only when they are used.
@@ -22,6 +22,7 @@ from splitbrain.targets.database import Database
 from splitbrain.targets.kafka import detect
 from splitbrain.targets.kafka.options import CLIENT_PORT, OPTIONS
 
+ALL_ACKS = "acks=all (not the default in Sarama, kafka-go, aiokafka, or Java and kafka-python before 3.0)"
 PROMISES = (
     Promise(
         OBJECTS,
@@ -108,6 +109,15 @@ class Kafka(Database):
         """Create the run's topics, and read which settings the brokers give them."""
         await self._topics.create(site, self.opt, self.planned_load)
 
+    async def read_settings(self, access: Access) -> None:
+        """Fill in the number of replicas that `set_up` has taken from the project."""
+        if not self.opt["replicas"]:
+            self.opt = {**self.opt, "replicas": self._topics.replicas}
+
+    def list_assumptions(self) -> Sequence[str]:
+        """Return acks=all, since a producer's own setting is not visible to the run."""
+        return [ALL_ACKS] if self.opt["acks"] == "all" else []
+
     async def check_ready(self, access: Access) -> str | None:
         """Return None if the node has joined the cluster and caught up, else the reason."""
         return await self._topics.check_node(access)
@@ -131,7 +141,7 @@ class Kafka(Database):
         return self._topics.server_risks.get(access.node.name, [])
 
     async def read_client_risks(self, access: Access) -> Sequence[Risk]:
-        """Return the risk of acks=1, if there are followers to wait for."""
+        """Return the risks of acks=1, and of topics that are created with too few replicas."""
         return self._topics.client_risks
 
     def find_unsynced_replicas(self, site: Site) -> UnsyncedReplicas | None:
@@ -139,7 +149,7 @@ class Kafka(Database):
         return self._topics.unsynced
 
     def list_caveats(self) -> Sequence[str]:
-        """Say which topics have one replica, and whether one replica may acknowledge records alone."""
+        """Say which topics differ from the run's, and whether one replica may acknowledge records alone."""
         return self._topics.caveats
 
     async def tidy(self, site: Site, prefix: str) -> int:

@@ -12,6 +12,7 @@ from splitbrain.targets.kafka.connection import Connection
 from splitbrain.targets.kafka.errors import check_code, name_error
 
 TOPIC_RESOURCE, BROKER_RESOURCE = 2, 4
+SET_FOR_TOPIC = 1  # the source of a setting
 NO_LEADER = -1
 
 
@@ -71,18 +72,24 @@ async def read_topic_configs(connection: Connection, names: Iterable[str]) -> di
     return await _read_configs(connection, TOPIC_RESOURCE, names)
 
 
+async def read_own_topic_configs(connection: Connection, name: str) -> dict[str, str]:
+    """Return the settings that a topic does not take from the brokers."""
+    return (await _read_configs(connection, TOPIC_RESOURCE, [name], SET_FOR_TOPIC))[name]
+
+
 async def read_broker_configs(connection: Connection, broker_id: int) -> dict[str, str]:
     """Return a broker's settings, without the secret and the unset ones. Any other broker answers INVALID_REQUEST."""
     return (await _read_configs(connection, BROKER_RESOURCE, [str(broker_id)]))[str(broker_id)]
 
 
-async def _read_configs(connection: Connection, kind: int, names: Iterable[str]) -> dict[str, dict[str, str]]:
+async def _read_configs(connection: Connection, kind: int, names: Iterable[str], source: int | None = None) -> dict[str, dict[str, str]]:
     resource = DescribeConfigsRequest.DescribeConfigsResource
     resources = [resource(resource_type=kind, resource_name=name, configuration_keys=None) for name in names]
     configs = {}
     for result in (await connection.ask(DescribeConfigsRequest(resources=resources))).results:
         check_code(result.error_code, result.error_message)
-        configs[result.resource_name] = {config.name: config.value for config in result.configs if config.value is not None}
+        selected = [config for config in result.configs if source is None or config.config_source == source]
+        configs[result.resource_name] = {config.name: config.value for config in selected if config.value is not None}
     return configs
 
 

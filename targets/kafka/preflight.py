@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import AccessError, UsageError
@@ -16,7 +15,7 @@ from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.database import display_name, display_names
 from splitbrain.targets.kafka import topology
-from splitbrain.targets.kafka.admin import Metadata, read_broker_configs, read_metadata, read_topic_configs
+from splitbrain.targets.kafka.admin import read_broker_configs, read_metadata, read_topic_configs
 from splitbrain.targets.kafka.brokers import identify_broker, list_brokers
 from splitbrain.targets.kafka.connection import connect
 from splitbrain.targets.kafka.detect import BROKER, CONTROLLER, OBSTACLE, SASL_LISTENER, ZOOKEEPER, get_role, get_setting
@@ -25,36 +24,13 @@ from splitbrain.targets.kafka.fixes import allows_unclean_election
 from splitbrain.targets.kafka.listeners import is_listed_user
 from splitbrain.targets.kafka.options import CLIENT_PORT
 from splitbrain.targets.kafka.properties import Properties, split_list
+from splitbrain.targets.kafka.replication import INTERNAL_TOPICS, Broker, choose_replication, count_replicas, list_replication_gaps
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, diagnose_no_answer, login_hint
 
 QUERY_TIMEOUT_S = 5.0
 KRAFT_SESSION_MS, ZOOKEEPER_SESSION_MS = 9000, 18000  # Kafka's defaults
 ELECTION_S = 2.0  # after a broker's session has expired
-RUN_TOPIC = re.compile(r"[0-9a-f]{6}-(log\d+|set|probe)")
 LISTENER_HINT = "add a listener on all addresses, with PLAINTEXT, or with SASL_PLAINTEXT and PLAIN or SCRAM: docs/systems/kafka.md"
-
-
-class InternalTopic(NamedTuple):
-    """A topic that Kafka creates for its first `users`, with as many replicas as `setting` says. `option` is that of the workload."""
-
-    name: str
-    setting: str
-    users: str
-    option: str
-
-
-GROUP_OFFSETS = InternalTopic("__consumer_offsets", "offsets.topic.replication.factor", "consumer groups", "subscribe")
-TRANSACTION_STATE = InternalTopic("__transaction_state", "transaction.state.log.replication.factor", "transactions", "txn")
-INTERNAL_TOPICS = (GROUP_OFFSETS, TRANSACTION_STATE)
-
-
-class Broker(NamedTuple):
-    """What one broker reports."""
-
-    access: Access
-    id: int
-    metadata: Metadata
-    configs: Properties
 
 
 async def inspect_kafka(site: Site, options: Mapping[str, Any], workload_options: Mapping[str, Any]) -> Survey:
@@ -66,9 +42,10 @@ async def inspect_kafka(site: Site, options: Mapping[str, Any], workload_options
         controller = None if trouble else await topology.find_active_controller(first.access, ids)
     except (TimeoutError, BrokerError):
         controller, trouble = None, "no active controller answers"
-    topics = _count_replicas(first.metadata)
+    topics = count_replicas(first.metadata)
     unsafe, way_out = _find_lasting_change(brokers, workload_options)
-    replicas = topology.order_replicas(site, controller)
+    replication = await choose_replication(brokers, options["replicas"])
+    replicas = topology.choose_replicas(site, controller, replication.replicas)
     return Survey(
         roles={controller.name: _describe_active(controller)} if controller else {},
         failover_s=_estimate_failover(site, first.configs),
@@ -76,17 +53,18 @@ async def inspect_kafka(site: Site, options: Mapping[str, Any], workload_options
         endangered_by=_assume_unseen_topics(first) | await _find_hazards(brokers, topics),
         trouble=trouble,
         faults=DEFAULT_FAULTS,
-        warnings=tuple(list_replication_gaps(brokers)),
+        warnings=tuple(list_replication_gaps(brokers, replication)),
         hidden=tuple(_list_open_questions(first.configs, bool(topics))),
         unsafe=unsafe,
         way_out=way_out,
         safe_on_copy=bool(unsafe),
-        fails_over=len(brokers) > 1,
+        fails_over=len(replicas) > 1,
         may_be_starting=bool(trouble),
         manager=ZOOKEEPER if _uses_zookeeper(first.configs) else "",
         absent_members=tuple(f"broker {number}" for number in first.metadata.brokers if number not in ids.values()),
         data_folders={node.name: _list_data_folders(node, brokers) for node in site.nodes if get_role(node) != ZOOKEEPER},
-        without_data=tuple(node.name for node in list_brokers(site) if node not in replicas),
+        replicas=len(replicas),
+        without_replica=tuple(node.name for node in list_brokers(site) if node not in replicas),
         controller=controller.name if controller and controller != replicas[0] else "",
     )
 
@@ -102,37 +80,6 @@ async def inspect_brokers(site: Site, options: Mapping[str, Any]) -> list[Broker
         problem = f"{display_names(clusters.values())} belong to different clusters"
         raise UsageError(problem, NOTHING_TOUCHED, "select the containers of one cluster with --service")
     return brokers
-
-
-def list_replication_gaps(brokers: Sequence[Broker]) -> Iterator[str]:
-    """Yield a sentence for each kind of topic that has one replica, and so is less safe than a run's topics."""
-    metadata = brokers[0].metadata
-    if len(brokers) == 1 and len(metadata.brokers) <= 1:
-        yield "there is one broker, so every topic has one replica, and replication is not tested"
-        return
-    if any(broker.configs.get("default.replication.factor") == "1" for broker in brokers):
-        tested = min(len(brokers), topology.MAX_REPLICAS)
-        yield f"new topics get one replica by default (default.replication.factor), but the run's topics have {tested}"
-    counts = _count_replicas(metadata)
-    internal = {topic.name for topic in INTERNAL_TOPICS}
-    if single := [name for name, count in counts.items() if count == 1 and name not in internal]:
-        yield f"topics with one replica are down whenever their broker is, and are lost with its disk: {format_name_list(single)}"
-    for topic in INTERNAL_TOPICS:
-        if counts.get(topic.name) == 1:
-            yield f"{topic.name} has one replica, so {topic.users} can stop when one broker fails"
-        elif topic.name not in counts and any(broker.configs.get(topic.setting) == "1" for broker in brokers):
-            yield f"{topic.name} gets one replica ({topic.setting}), so {topic.users} can stop when one broker fails"
-    if len(brokers) > topology.MAX_REPLICAS:
-        yield f"the run's topics are on the first {topology.MAX_REPLICAS} of {len(brokers)} brokers"
-
-
-def name_unreplicated_state(brokers: Sequence[Broker], workload_options: Mapping[str, Any]) -> str:
-    """Return the internal topic that decides the load's transactions, if only one of several brokers has each of them; else ""."""
-    if len(brokers) == 1 or not workload_options.get(TRANSACTION_STATE.option):
-        return ""
-    count = _count_replicas(brokers[0].metadata).get(TRANSACTION_STATE.name)
-    will_have_one = count is None and any(broker.configs.get(TRANSACTION_STATE.setting) == "1" for broker in brokers)
-    return TRANSACTION_STATE.name if count == 1 or will_have_one else ""
 
 
 def _check_listener(node: Node, options: Mapping[str, Any]) -> None:
@@ -176,12 +123,6 @@ def _find_trouble(brokers: Sequence[Broker]) -> str:
         if absent := [other.access.node for other in brokers if other.id not in broker.metadata.brokers]:
             return f"{display_name(broker.access.node)} does not count {display_names(absent)} among the live brokers"
     return topology.explain_lag(brokers[0].metadata) or ""
-
-
-def _count_replicas(metadata: Metadata) -> dict[str, int]:
-    """Return each topic that is no run's -> the fewest replicas of one of its partitions."""
-    topics = {name: topic for name, topic in sorted(metadata.topics.items()) if not RUN_TOPIC.fullmatch(name)}
-    return {name: min((len(partition.replicas) for partition in topic.partitions), default=0) for name, topic in topics.items()}
 
 
 def _assume_unseen_topics(broker: Broker) -> dict[str, str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite, SetupError
@@ -13,6 +13,7 @@ from splitbrain.targets.kafka import fixes, preflight, run_objects, topology
 from splitbrain.targets.kafka.admin import read_topic_configs
 from splitbrain.targets.kafka.brokers import identify_broker, list_brokers
 from splitbrain.targets.kafka.connection import connect
+from splitbrain.targets.kafka.replication import Broker, Replication, choose_replication, list_replication_gaps, name_unreplicated_state
 
 ADMIN_TIMEOUT_S = 20.0
 # A record that a broker deletes on purpose would look lost.
@@ -25,6 +26,7 @@ class RunTopics:
 
     def __init__(self) -> None:
         self._names: list[str] = []
+        self.replicas = 0
         self.server_risks: dict[str, list[Risk]] = {}  # by node
         self.client_risks: list[Risk] = []
         self.caveats: list[str] = []
@@ -37,26 +39,44 @@ class RunTopics:
             brokers = await preflight.inspect_brokers(site, options)
         except SetupError as error:  # that would end the run, although a broker may only be slow
             raise Definite(error.seen) from error
-        self.caveats = list(preflight.list_replication_gaps(brokers))
+        replication = await choose_replication(brokers, options["replicas"])
+        if load.replicas not in (0, replication.replicas):  # the project has made a topic since the faults were chosen
+            replication = Replication(load.replicas)
+        self.replicas = replication.replicas
+        self.caveats = list(list_replication_gaps(brokers, replication))
         if not topics:
             return
         ids = {broker.access.node.name: broker.id for broker in brokers}
         access = brokers[0].access._replace(timeout_s=scale_limit(ADMIN_TIMEOUT_S))
-        replicas = topology.order_replicas(site, await topology.find_active_controller(access, ids))
-        await run_objects.create_topics(access, topics, {topic: [ids[node.name] for node in replicas] for topic in topics}, KEEP_RECORDS)
+        chosen = topology.choose_replicas(site, await topology.find_active_controller(access, ids), replication.replicas)
+        assignments = {topic: [ids[node.name] for node in chosen] for topic in topics}
+        await run_objects.create_topics(access, topics, assignments, {**KEEP_RECORDS, **replication.configs})
         await run_objects.prepare_clients(access, load)
+        # An earlier attempt may have created the topics on other brokers.
+        assigned = (await topology.fetch_metadata(access, topics[:1])).topics[topics[0]].partitions[0].replicas
+        holders = [broker for broker in brokers if broker.id in assigned]
+        await self._read_risks(brokers, len(assigned), topics[0], options)
+        self._names = topics
+        names = [broker.access.node.name for broker in holders]
+        if any(fixes.NO_FLUSH in self.server_risks[name] for name in names):
+            self.unsynced = UnsyncedReplicas(names, DURABILITY, name_unreplicated_state(brokers, load.options))
+
+    async def _read_risks(self, brokers: Sequence[Broker], count: int, topic: str, options: Mapping[str, Any]) -> None:
+        """Note the risks in the settings that each broker applies to this topic."""
+        acks = options["acks"]
+        self.client_risks = [fixes.LEADER_ACKS] if count > 1 and acks == "1" else []
         for broker in brokers:
             async with connect(broker.access) as connection:
-                configs = await read_topic_configs(connection, topics[:1])
-            self.server_risks[broker.access.node.name] = fixes.list_server_risks(site, configs[topics[0]], options["acks"])
-        self._names = topics
-        if any(fixes.LONE_LEADER in risks for risks in self.server_risks.values()):  # no single failure shows it
+                configs = (await read_topic_configs(connection, [topic]))[topic]
+            risks = fixes.list_server_risks(brokers, count, configs, acks)
+            if outage := fixes.find_outage_risk(brokers, count, configs, acks):
+                if outage.change is not None:
+                    risks.append(outage)
+                elif outage not in self.client_risks:
+                    self.client_risks.append(outage)
+            self.server_risks[broker.access.node.name] = risks
+        if any("lone-copy" in risk.mechanisms for risks in self.server_risks.values() for risk in risks):  # no single failure shows it
             self.caveats.append(f"{fixes.LONE_LEADER.says}; a second failure can then lose them")
-        if len(replicas) > 1 and options["acks"] == "1":
-            self.client_risks = [fixes.LEADER_ACKS]
-        if any(fixes.NO_FLUSH in self.server_risks[node.name] for node in replicas):
-            state = preflight.name_unreplicated_state(brokers, load.options)
-            self.unsynced = UnsyncedReplicas([node.name for node in replicas], DURABILITY, state)
 
     async def check_node(self, access: Access) -> str | None:
         """Return None if the node has joined the cluster and caught up, else the reason."""

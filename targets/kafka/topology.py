@@ -14,15 +14,10 @@ from splitbrain.targets.kafka.brokers import identify_broker, list_brokers
 from splitbrain.targets.kafka.connection import connect
 from splitbrain.targets.kafka.detect import COMBINED, CONTROLLER, ZOOKEEPER, get_role
 from splitbrain.targets.kafka.errors import BrokerError
+from splitbrain.targets.kafka.options import USUAL_REPLICAS
 
-MAX_REPLICAS = 3
 MIN_TOLERANT_QUORUM = 3  # fewer controllers cannot lose one
 ROLE_TIMEOUT_S = 0.7
-
-
-def list_replicas(site: Site) -> list[Node]:
-    """Return the brokers that get a run's topics."""
-    return list_brokers(site)[:MAX_REPLICAS]
 
 
 def list_voters(site: Site) -> list[Node]:
@@ -30,16 +25,18 @@ def list_voters(site: Site) -> list[Node]:
     return [node for node in site.nodes if get_role(node) in (CONTROLLER, COMBINED)]
 
 
-def order_replicas(site: Site, controller: Node | None) -> list[Node]:
-    """Return the replicas, with the one that should lead first.
+def choose_replicas(site: Site, controller: Node | None, count: int) -> list[Node]:
+    """Return the brokers that get a run's topics, with the one that should lead first.
 
     That is the active controller if possible, so that a fault on the leader needs both elections. But if the controllers cannot lose a
     member, such a fault would never test a failover.
     """
+    candidates = list_brokers(site)[: max(count, USUAL_REPLICAS)]
+    replicas = sorted(candidates, key=lambda node: node != controller)[:count]
     voters = list_voters(site)
     if 0 < len(voters) < MIN_TOLERANT_QUORUM:
-        return sorted(list_replicas(site), key=lambda node: node in voters)
-    return sorted(list_replicas(site), key=lambda node: node != controller)
+        return sorted(replicas, key=lambda node: node in voters)
+    return replicas
 
 
 async def find_active_controller(access: Access, broker_ids: Mapping[str, int]) -> Node | None:

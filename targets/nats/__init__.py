@@ -30,6 +30,8 @@ from splitbrain.targets.nats.url import read_nats_url
 from splitbrain.targets.tls import TLS_OPTIONS
 
 GUARANTEES_URL = "https://docs.nats.io/nats-concepts/jetstream#persistent-and-consistent-distributed-storage"
+ACKNOWLEDGED_PUBLISHES = "JetStream's publish (a core publish gets no acknowledgement)"
+CONFIRMED_READS = "a conditional write to confirm each read (a plain get may be stale)"
 PROMISES = (
     Promise(
         OBJECTS,
@@ -57,7 +59,9 @@ class Nats(Database):
     title: ClassVar[str] = "NATS JetStream: sets, registers, queues with and without acknowledgements, logs, watched keys"
     options: ClassVar[Mapping[str, Option]] = {
         "version": Option("2.15.1", "nats-server version. 2.9.10: from Debian 12; the others: from PyPI", tuple(start.RECIPES)),
-        "replicas": Option(3, "number of replicas of each stream: 1, 3 or 5"),
+        "replicas": Option(
+            3, "number of replicas of each stream: 1, 3 or 5; on a Compose project, as its streams have, or else 1", follows_project=True
+        ),
         "sync": Option(
             "default", "sync policy (sync_interval). always: sync each message to disk before acknowledging it", start.SYNC_MODES
         ),
@@ -156,6 +160,22 @@ class Nats(Database):
         if kind := streams.WORKLOAD_STREAMS.get(self.workload_name):
             async with topology.connect(self.access(site.nodes[0], site, scale_limit(TIDY_TIMEOUT_S))) as connection:
                 await streams.ensure_stream(connection, site, kind)
+
+    async def read_settings(self, access: Access) -> None:
+        """Fill in the number of replicas that the run's streams take from the project."""
+        if self.opt["replicas"] != "":
+            return
+        if self.planned_load.replicas:  # the faults were chosen for it, whatever streams the project has made since
+            self.opt = {**self.opt, "replicas": self.planned_load.replicas}
+            return
+        async with topology.connect(access) as connection:
+            self.opt = dict(streams.fill_in_replicas(self.opt, await streams.list_streams(connection)))
+
+    def list_assumptions(self) -> Sequence[str]:
+        """Return how the run's clients publish and, if they read registers, how they do that."""
+        if self.planned_load.workload == "register" and self.opt["reads"] == "confirmed":
+            return [ACKNOWLEDGED_PUBLISHES, CONFIRMED_READS]
+        return [ACKNOWLEDGED_PUBLISHES]
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the node's replicas of the run's streams are up to date, else what they lack."""

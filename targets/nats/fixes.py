@@ -1,4 +1,4 @@
-"""The settings with which NATS JetStream loses messages or gives stale reads."""
+"""The settings with which NATS JetStream loses messages, gives stale reads, or refuses messages while one server is down."""
 
 from __future__ import annotations
 
@@ -7,13 +7,16 @@ import re
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.fixes import Change, Risk
 from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.http_get import get_json_object
-from splitbrain.targets.nats import start, topology
+from splitbrain.targets.nats import start, streams, topology
 
 SYNC_INTERVAL_SINCE = (2, 10)
 # Until the development of 2.15, compaction ignored `always` (nats-server commit 1f459ae1d). A stream's persist_mode overrides it too.
 SYNC_ALWAYS = "Use the latest release, set sync_interval: always in the jetstream block, and give no stream persist_mode: async"
 SYNC_COST = "each message waits for the disk, which lowers throughput"
+MORE_REPLICAS = "create their streams and buckets with num_replicas: 3, and update the existing ones to that"
+REPLICAS_COST = "each message is stored three times, and waits for a second server"
 PERIODIC_SYNC = Risk(
     ("power-cut",),
     "sync_interval is not always, so a power cut loses the messages since the last sync",
@@ -46,8 +49,22 @@ async def read_server_risks(access: Access) -> list[Risk]:
 
 
 async def read_client_risks(access: Access) -> list[Risk]:
-    """Return the risk in how clients read, if there is one."""
-    return [DIRECT_GETS] if access.options["reads"] == "any" else []
+    """Return the risks in how clients read, and in how they create streams."""
+    risks = [DIRECT_GETS] if access.options["reads"] == "any" else []
+    replicas, servers = streams.count_replicas(access.site, access.options), len(serving_nodes(access.site))
+    if servers > 1 and replicas < streams.TOLERANT_REPLICAS:
+        risks.append(_describe_few_replicas(replicas, servers))
+    return risks
+
+
+def _describe_few_replicas(replicas: int, servers: int) -> Risk:
+    if replicas == 1:
+        says = "streams have one replica, so each is down whenever its server is"
+    else:
+        says = "streams have two replicas, so each is down whenever either of its servers is"
+    if servers < streams.TOLERANT_REPLICAS:
+        return Risk(("outage",), says, f"Have clients {MORE_REPLICAS}, after you have added a third server", cost=REPLICAS_COST)
+    return Risk(("outage",), says, f"Have clients {MORE_REPLICAS}", (f"replicas={streams.TOLERANT_REPLICAS}",), REPLICAS_COST)
 
 
 async def _syncs_always(access: Access) -> bool:

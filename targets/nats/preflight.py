@@ -13,6 +13,7 @@ import socket
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import Definite, Indefinite, NoStorageError, SetupError, UsageError
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
@@ -48,9 +49,12 @@ async def inspect_nats(site: Site, options: Mapping[str, Any]) -> Survey:
     )
     _check_any_jetstream(nodes, server_infos)
     _check_single_cluster(nodes, server_infos)
-    _check_jetstream(nodes, server_infos, streams.count_replicas(site, options))
+    follows_project = options["replicas"] == ""
+    if not follows_project:  # an existing stream shows that there are enough servers for its replicas
+        _check_jetstream(nodes, server_infos, streams.count_replicas(site, options))
     _check_tls(display_name(nodes[0]), server_infos[nodes[0].name], options)
     existing, account = await _inspect_account(nodes[0], site, options)
+    replicas = streams.count_replicas(site, streams.fill_in_replicas(options, existing))
     user_streams = [each for each in existing if streams.run_of_stream(each["config"]["name"]) is None]
     if overlapping := [
         each["config"]["name"] for each in user_streams if any(map(streams.overlaps_run_subjects, each["config"].get("subjects") or ()))
@@ -73,11 +77,28 @@ async def inspect_nats(site: Site, options: Mapping[str, Any]) -> Survey:
         faults=DEFAULT_FAULTS,
     )
     report = report._replace(warnings=list_version_warnings(report.versions.values()))
+    if follows_project:
+        report = _add_replicas(report, existing, replicas, len(nodes) - len(report.without_data))
     if not is_by_url(options):
         report = await _add_members(report, site, server_infos)
     async with connect(Access(nodes[0], site, options, scale_limit(QUERY_TIMEOUT_S))) as connection:
         report = await add_reach(report, connection, user_streams)
-    return report if report.unsafe else _add_limits(report, account, streams.count_replicas(site, options))
+    return report if report.unsafe else _add_limits(report, account, replicas)
+
+
+def _add_replicas(report: Survey, existing: list[dict[str, Any]], replicas: int, servers: int) -> Survey:
+    """Return the survey with the replicas that the run takes from the project, and with what its streams then leave untested."""
+    configs = streams.list_published_configs(existing)
+    warnings = list(report.warnings)
+    if configs and (most := configs[-1]["num_replicas"]) > replicas:
+        model = configs[0]["name"]
+        warnings.append(f"the run's streams imitate {model}, which has the fewest replicas; -o replicas={most} tests streams with {most}")
+    if 1 < replicas < servers:
+        warnings.append(f"JetStream puts the run's streams on {replicas} of {servers} servers, so a fault on a replica may miss them")
+    if in_memory := [config["name"] for config in configs if config["storage"] == "memory"]:
+        names = format_name_list(in_memory)
+        warnings.append(f"the run's streams are in files, but these are in memory, and lost once all their replicas are down: {names}")
+    return report._replace(replicas=replicas, fails_over=replicas > 1, warnings=tuple(warnings))
 
 
 async def _add_members(report: Survey, site: Site, server_infos: Mapping[str, Mapping[str, Any]]) -> Survey:

@@ -11,7 +11,7 @@ tasks     a work queue, from which a message is removed when it is acknowledged
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
 
@@ -22,7 +22,7 @@ from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.nats.connection import NS_PER_S, NatsConnection, Refused
 
 STREAM_PREFIX = "splitbrain-"  # in the name of every stream that a run creates
-MAX_REPLICAS = 5
+DEFAULT_REPLICAS, TOLERANT_REPLICAS, MAX_REPLICAS = 1, 3, 5  # fewer than three have no majority without one of them
 STREAM_NOT_FOUND = 10059
 INVALID_CONFIG = 10052
 DUPLICATE_WINDOW_S = 20 * 60  # a partition can delay a message until TCP gives up, which takes about 15 minutes on Linux
@@ -72,6 +72,20 @@ def run_of_stream(name: str) -> str | None:
     return bare.removeprefix(STREAM_PREFIX).partition("-")[0] if bare.startswith(STREAM_PREFIX) else None
 
 
+def list_published_configs(existing: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    """Return the settings of the streams to which the owner's clients can publish, those with the fewest replicas first."""
+    configs = [each["config"] for each in existing if run_of_stream(each["config"]["name"]) is None and each["config"].get("subjects")]
+    return sorted(configs, key=lambda config: (config["num_replicas"], config["name"]))
+
+
+def fill_in_replicas(options: Mapping[str, Any], existing: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:
+    """Return the options. If they leave `replicas` open, it is that of the weakest existing stream, or else the servers' default."""
+    if options["replicas"] != "":
+        return options
+    configs = list_published_configs(existing)
+    return {**options, "replicas": configs[0]["num_replicas"] if configs else DEFAULT_REPLICAS}
+
+
 def count_replicas(site: Site, options: Mapping[str, Any]) -> int:
     """Return the number of servers that keep each stream."""
     entry = get_entry_point(options)  # a client of an entry point sees only that, and not the servers
@@ -87,11 +101,14 @@ async def ensure_stream(connection: NatsConnection, site: Site, kind: str) -> No
     except Refused as error:
         if error.code != STREAM_NOT_FOUND:
             raise
+        options = connection.options
+        if options["replicas"] == "":
+            options = fill_in_replicas(options, await list_streams(connection))
         config = {
             "name": name,
             "subjects": [subject(site.run_id, kind, ">")],
             "storage": "file",
-            "num_replicas": count_replicas(site, connection.options),
+            "num_replicas": count_replicas(site, options),
         }
         await create_stream(connection, {**config, **STREAM_KINDS[kind]})
 

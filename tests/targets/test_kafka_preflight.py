@@ -14,7 +14,7 @@ from splitbrain.harness.core.protocols.target import Node, PlannedLoad
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
-from splitbrain.targets.kafka import Kafka, fixes, preflight, run_objects, run_topics, topology
+from splitbrain.targets.kafka import Kafka, fixes, preflight, replication, run_objects, run_topics, topology
 from splitbrain.targets.kafka.admin import Metadata, Partition, Quorum, Topic
 from splitbrain.targets.kafka.detect import BROKER, COMBINED, CONTROLLER, OBSTACLE, SASL_LISTENER, UNCLEAN_ELECTION
 
@@ -28,7 +28,21 @@ class Cluster:
         self.site = ClientSite([], self.target.opt, None, "abc123")
         self.topics, self.broker_configs, self.active = {}, {}, 2
         self.topic_configs = {"min.insync.replicas": "2", "flush.messages": "1"}
+        self.own_configs = {}  # by topic
         self.set_roles(COMBINED, COMBINED, COMBINED)
+
+    def follow_project(self, default_replicas, min_in_sync):
+        self.target.opt = {**self.target.opt, "replicas": ""}
+        self.broker_configs["default.replication.factor"] = str(default_replicas)
+        self.topic_configs["min.insync.replicas"] = str(min_in_sync)
+
+    async def set_up(self):
+        """Return the brokers of the run's topic, and the risks of the servers and of the clients."""
+        access = self.site.accesses(1)[0]
+        await self.target.set_up(self.site)
+        await self.target.read_settings(access)
+        risks = await self.target.read_server_risks(access), await self.target.read_client_risks(access)
+        return list(self.topics["abc123-set"].partitions[0].replicas), *risks
 
     def set_roles(self, *roles, **settings):
         instances = [Instance("Kafka", role, role != CONTROLLER, member_id=str(at), settings=settings) for at, role in enumerate(roles, 1)]
@@ -47,14 +61,18 @@ class Cluster:
         return self.broker_configs
 
     async def read_topic_configs(self, connection, names):
-        return dict.fromkeys(names, self.topic_configs)
+        return {name: self.topic_configs | self.own_configs.get(name, {}) for name in names}
+
+    async def read_own_topic_configs(self, connection, name):
+        return self.own_configs.get(name, {})
 
     async def read_quorum(self, connection):
         return Quorum(self.active, 1, ())
 
     async def create_topics(self, access, names, replicas, configs):
-        for name in names:
+        for name in set(names) - self.topics.keys():
             self.add_topic(name, replicas[name])
+            self.own_configs[name] = configs
 
     async def list_withheld(self):
         return judge_faults(load_faults(), assess_survey(Kafka, await self.target.survey(self.site))).withheld
@@ -63,7 +81,7 @@ class Cluster:
 @pytest.fixture
 def cluster(monkeypatch):
     cluster = Cluster()
-    for module in (preflight, run_objects, run_topics, topology):
+    for module in (preflight, replication, run_objects, run_topics, topology):
         for name in vars(module).keys() & {name for name in vars(Cluster) if not name.startswith("_")}:
             monkeypatch.setattr(module, name, getattr(cluster, name))
     monkeypatch.setattr(run_objects, "prepare_clients", AsyncMock())
@@ -152,6 +170,88 @@ async def test_risks_and_the_promise_follow_the_brokers_defaults(cluster, config
     assert await cluster.target.read_server_risks(cluster.site.accesses(1)[0]) == risks
     assert (cluster.target.find_unsynced_replicas(cluster.site) is not None) == (fixes.NO_FLUSH in risks)
     assert ("min.insync.replicas" in str(cluster.target.list_caveats())) == (fixes.LONE_LEADER in risks)
+
+
+@pytest.mark.parametrize(
+    ("default", "brokers", "spared"), [(1, [2], ("n1", "n3")), (2, [2, 1], ("n3",)), (3, [2, 1, 3], ()), (5, [2, 1, 3], ())]
+)
+async def test_without_topics_the_run_gets_the_brokers_default(cluster, default, brokers, spared):
+    cluster.follow_project(default, min_in_sync=1)
+    cluster.add_topic("__consumer_offsets", (1,))
+    survey = await cluster.target.survey(cluster.site)
+    assert (survey.replicas, survey.without_replica, survey.fails_over) == (len(brokers), spared, default > 1)
+    assert not survey.without_data, "a fix must keep the data of every broker"
+    assert (await cluster.set_up())[0] == brokers
+    assert cluster.target.opt["replicas"] == len(brokers)
+
+
+@pytest.mark.parametrize(("default", "existing"), [(1, 3), (3, 1), (3, 2)])
+async def test_the_existing_topic_with_the_fewest_replicas_outranks_the_default(cluster, default, existing):
+    cluster.follow_project(default, min_in_sync=2)
+    cluster.add_topic("audit")
+    cluster.add_topic("orders", (1, 2, 3)[:existing])
+    cluster.add_topic("0a0a0a-set", (1,))  # a killed run has left it
+    assert len((await cluster.set_up())[0]) == existing
+    assert any("imitate orders" in caveat for caveat in cluster.target.list_caveats()) == (existing < 3)
+
+
+@pytest.mark.parametrize(("min_in_sync", "mechanism"), [("1", "lone-copy"), ("3", "outage")])
+async def test_the_run_takes_the_weakest_topics_own_minimum(cluster, min_in_sync, mechanism):
+    cluster.follow_project(3, min_in_sync=2)
+    cluster.add_topic("audit")
+    cluster.add_topic("orders")
+    cluster.own_configs["orders"] = {"min.insync.replicas": min_in_sync, "retention.ms": "1000"}
+    _, [risk], _ = await cluster.set_up()
+    assert (risk.mechanisms, risk.change.settings) == ((mechanism,), ("min.insync.replicas=2",))
+    assert cluster.own_configs["abc123-set"]["retention.ms"] == "-1"
+
+
+@pytest.mark.parametrize(("default", "min_in_sync", "mechanism"), [(1, 1, "outage"), (2, 2, "outage"), (2, 1, "lone-copy")])
+async def test_a_low_default_is_raised_together_with_the_minimum(cluster, default, min_in_sync, mechanism):
+    cluster.follow_project(default, min_in_sync)
+    cluster.broker_configs["offsets.topic.replication.factor"] = "1"
+    _, [risk], client_risks = await cluster.set_up()
+    assert (risk.mechanisms, client_risks) == ((mechanism,), [])
+    assert risk.change.settings == ("default.replication.factor=3", "offsets.topic.replication.factor=3", "min.insync.replicas=2")
+
+
+async def test_topics_below_a_safe_default_are_the_clients_to_fix(cluster):
+    cluster.follow_project(3, min_in_sync=2)
+    cluster.add_topic("orders", (1, 2))
+    _, server_risks, [risk] = await cluster.set_up()
+    assert (server_risks, risk.mechanisms, risk.options) == ([], ("outage",), ("replicas=3",))
+
+
+@pytest.mark.parametrize(("brokers", "obstacles"), [(1, []), (2, [True])])
+async def test_no_override_asks_for_more_replicas_than_there_are_brokers(cluster, brokers, obstacles):
+    cluster.set_roles(*[COMBINED] * brokers)
+    cluster.follow_project(1, min_in_sync=1)
+    _, server_risks, client_risks = await cluster.set_up()
+    assert ([bool(risk.change.obstacle) for risk in server_risks], client_risks) == (obstacles, [])
+
+
+async def test_a_given_number_of_replicas_holds_and_weaker_topics_are_named(cluster):
+    cluster.broker_configs["default.replication.factor"] = "2"
+    cluster.add_topic("orders", (1, 2))
+    assert await cluster.set_up() == ([2, 1, 3], [], [])
+    default, existing = cluster.target.list_caveats()
+    assert "default.replication.factor" in default and "orders" in existing
+
+
+async def test_a_power_cut_is_judged_by_the_broker_that_really_has_the_topic(cluster):
+    cluster.follow_project(1, min_in_sync=1)
+    del cluster.topic_configs["flush.messages"]
+    cluster.add_topic("abc123-set", (3,))  # from an attempt under another controller
+    await cluster.set_up()
+    assert cluster.target.find_unsynced_replicas(cluster.site).nodes == ["n3"]
+
+
+async def test_the_run_keeps_the_replicas_for_which_its_faults_were_chosen(cluster):
+    cluster.follow_project(3, min_in_sync=2)
+    cluster.target.planned_load = cluster.target.planned_load._replace(replicas=3)
+    cluster.add_topic("orders", (1,))
+    assert len((await cluster.set_up())[0]) == 3
+    assert "orders" in str(cluster.target.list_caveats())
 
 
 def test_a_proxy_is_refused():

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from splitbrain.harness.core.fix_steps import Step
@@ -11,18 +13,28 @@ from splitbrain.harness.run.overrides.services import Service
 
 
 class Image(NamedTuple):
-    """How the variables of an image begin, and its tool for the settings that a cluster stores."""
+    """How the variables of an image begin, and the path of its tools, with `{}` for a name such as "configs"."""
 
     prefix: str
     tool: str
 
 
 IMAGES = {  # by the file that the image's script writes
-    "/opt/kafka/config/server.properties": Image("KAFKA_", "/opt/kafka/bin/kafka-configs.sh"),
-    "/etc/kafka/kafka.properties": Image("KAFKA_", "kafka-configs"),
-    "/opt/bitnami/kafka/config/server.properties": Image("KAFKA_CFG_", "/opt/bitnami/kafka/bin/kafka-configs.sh"),
+    "/opt/kafka/config/server.properties": Image("KAFKA_", "/opt/kafka/bin/kafka-{}.sh"),
+    "/etc/kafka/kafka.properties": Image("KAFKA_", "kafka-{}"),
+    "/opt/bitnami/kafka/config/server.properties": Image("KAFKA_CFG_", "/opt/bitnami/kafka/bin/kafka-{}.sh"),
 }
 STORED_SETTING = "min.insync.replicas"  # from Kafka 4.1, a cluster stores the value of its first start
+REPLICAS = 3
+# Each partition keeps its brokers, and gets the first of the others. Rotating the ids spreads the new replicas. Some images have no awk.
+EXTEND_TOPICS = (
+    'set -e; set -- {ids}; topics=$({topics} --describe); plan=$(echo "$topics" | while read -r _ topic kind number _ _ _ has _; do '
+    '[ "$kind" = Partition: ] || continue; for id; do case ",$has," in *,$id,*|,*,*,*,) ;; *) has=$has,$id;; esac; done; '
+    """set -- "$@" $1; shift; printf ',{{"topic":"%s","partition":%s,"replicas":[%s]}}' $topic $number $has; done); """
+    """[ -n "$plan" ] || exit 0; printf '{{"version":1,"partitions":[%s]}}' "${{plan#,}}" | """
+    "{reassign} --execute --reassignment-json-file /dev/stdin; "
+    'while moving=$({reassign} --list) || exit 1; do case $moving in *"No partition reassignments"*) break;; esac; sleep 1; done'
+)
 PLAINTEXT = "PLAINTEXT"
 BASIC_SETTINGS = ("PROCESS_ROLES", "ZOOKEEPER_CONNECT")  # every server has one of them
 
@@ -49,24 +61,47 @@ def _name_variable(service: Service, setting: str) -> str:
 
 
 def list_stored_settings_steps(services: Sequence[Service], settings: Sequence[str]) -> Iterator[Step]:
-    """Yield the step that changes an existing cluster. If the brokers need a login, there is none, and the fix's caution must do."""
+    """Yield the steps that change an existing cluster. If the brokers need a login, there are none, and the fix's caution must do."""
     broker = next((service for service in services if _find_plaintext_address(service)), None)
-    if broker is None:
+    minimum = next((setting for setting in settings if setting.startswith(f"{STORED_SETTING}=")), "")
+    if broker is None or not minimum:
         return
-    tool = ("env", "JMX_PORT=", "KAFKA_OPTS=", IMAGES[broker.launch.config_path].tool)  # it would open the ports of the server's monitors
-    cluster = ("--bootstrap-server", _find_plaintext_address(broker), "--entity-type", "brokers", "--entity-default")
-    for setting in settings:
-        if setting.startswith(f"{STORED_SETTING}="):
-            arguments = (*tool, *cluster, "--alter", "--add-config", setting)
-            yield Step("exec", f"Set {setting} in the configuration that the cluster has stored", (broker.name,), arguments)
+    environment = ("env", "JMX_PORT=", "KAFKA_OPTS=")  # a tool would open the ports of the server's monitors
+
+    def name_tool(name: str) -> tuple[str, ...]:
+        return IMAGES[broker.launch.config_path].tool.format(name), "--bootstrap-server", _find_plaintext_address(broker)
+
+    ids = _list_broker_ids(services)
+    if len(ids) >= REPLICAS:
+        topics, reassign = shlex.join(name_tool("topics")), shlex.join(name_tool("reassign-partitions"))
+        script = EXTEND_TOPICS.format(ids=" ".join(ids), topics=topics, reassign=reassign)
+        says = "Give each existing partition three replicas, and wait until they have its records. The brokers need the space for that"
+        yield Step("exec", says, (broker.name,), (*environment, "sh", "-c", script))
+    elif any(setting.endswith(f"replication.factor={REPLICAS}") for setting in settings):
+        return  # the higher minimum could stop the topics that nothing has extended
+    arguments = (*environment, *name_tool("configs"), "--entity-type", "brokers", "--entity-default", "--alter", "--add-config", minimum)
+    yield Step("exec", f"Set {minimum} in the configuration that the cluster has stored", (broker.name,), arguments)
+
+
+def _list_broker_ids(services: Sequence[Service]) -> list[str]:
+    """Return the ids that the brokers' variables give them."""
+    ids = []
+    for service in services:
+        if _read_setting(service, "process.roles") == "controller":
+            continue
+        # Bitnami's image also takes the id without CFG.
+        candidates = [_read_setting(service, "node.id"), _read_setting(service, "broker.id"), service.resolve_variable("KAFKA_BROKER_ID")]
+        ids += [candidate for candidate in candidates if candidate.isascii() and candidate.isdecimal()][:1]
+    return list(dict.fromkeys(ids))
+
+
+def _read_setting(service: Service, setting: str) -> str:
+    return "".join(service.resolve_variable(_name_variable(service, setting)).split())
 
 
 def _find_plaintext_address(service: Service) -> str:
     """Return the address at which the other brokers reach this one, or "" if that needs TLS or a login."""
-
-    def read(setting: str) -> str:
-        return "".join(service.resolve_variable(_name_variable(service, setting)).split())
-
+    read = partial(_read_setting, service)
     listener = read("inter.broker.listener.name") or read("security.inter.broker.protocol") or PLAINTEXT
     protocols = dict(entry.partition(":")[::2] for entry in read("listener.security.protocol.map").split(","))
     if protocols.get(listener, listener) != PLAINTEXT:

@@ -1,0 +1,151 @@
+"""Decides how many replicas a run's topics get, and says where the project's own topics are less safe than those."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from types import MappingProxyType
+from typing import Any, NamedTuple
+
+from splitbrain.harness.core.aliases import format_name_list
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.targets.kafka.admin import Metadata, read_own_topic_configs, read_topic_configs
+from splitbrain.targets.kafka.connection import connect
+from splitbrain.targets.kafka.detect import UNCLEAN_ELECTION
+from splitbrain.targets.kafka.errors import BrokerError
+from splitbrain.targets.kafka.options import USUAL_REPLICAS
+from splitbrain.targets.kafka.properties import Properties
+
+RUN_TOPIC = re.compile(r"[0-9a-f]{6}-(log\d+|set|probe)")
+DEFAULT_FACTOR, MIN_IN_SYNC, FLUSH = "default.replication.factor", "min.insync.replicas", "flush.messages"
+
+
+class InternalTopic(NamedTuple):
+    """A topic that Kafka creates for its first `users`, with as many replicas as `setting` says. `option` is that of the workload."""
+
+    name: str
+    setting: str
+    users: str
+    option: str
+
+
+GROUP_OFFSETS = InternalTopic("__consumer_offsets", "offsets.topic.replication.factor", "consumer groups", "subscribe")
+TRANSACTION_STATE = InternalTopic("__transaction_state", "transaction.state.log.replication.factor", "transactions", "txn")
+INTERNAL_TOPICS = (GROUP_OFFSETS, TRANSACTION_STATE)
+
+
+class Broker(NamedTuple):
+    """What one broker reports."""
+
+    access: Access
+    id: int
+    metadata: Metadata
+    configs: Properties
+
+
+class Replication(NamedTuple):
+    """How a run's topics are replicated.
+
+    replicas  how many each has
+    model     the existing topic that they imitate; "" if they follow the brokers' default, or an option
+    configs   the settings for durability that this topic does not take from the brokers
+    """
+
+    replicas: int
+    model: str = ""
+    configs: Properties = MappingProxyType({})
+
+
+async def choose_replication(brokers: Sequence[Broker], wanted: int | str) -> Replication:
+    """Return the replication that the option `replicas` asks for. With "", that of the weakest topic, or else the brokers' default."""
+    if wanted:
+        return Replication(min(int(wanted), len(brokers)))
+    counts = _count_application_replicas(brokers[0].metadata)
+    if not counts:
+        return Replication(min(get_lowest_factor(brokers, DEFAULT_FACTOR), len(brokers)))
+    fewest = min(counts.values())
+    candidates = [name for name, count in counts.items() if count == fewest]
+    try:
+        async with connect(brokers[0].access) as connection:
+            configs = await read_topic_configs(connection, candidates)
+            model = min(candidates, key=lambda name: _rate_safety(fewest, configs[name]))
+            own = await read_own_topic_configs(connection, model)
+    except BrokerError:  # access rules may hide the settings, and a topic may just have been deleted
+        model, own = candidates[0], {}
+    durability = {name: own[name] for name in (MIN_IN_SYNC, UNCLEAN_ELECTION, FLUSH) if name in own}
+    return Replication(min(fewest, len(brokers)), model, durability)
+
+
+def _rate_safety(count: int, configs: Properties) -> tuple[bool, int, bool, bool]:
+    """Return a key by which the weakest of the topics with this many replicas comes first."""
+    min_in_sync = get_min_in_sync(configs)
+    outlasts_broker = min_in_sync < count
+    return outlasts_broker, min_in_sync, configs.get(UNCLEAN_ELECTION) != "true", configs.get(FLUSH) == "1"
+
+
+def get_min_in_sync(topic_configs: Properties) -> int:
+    """Return how many replicas must be in sync for a send with acks=all."""
+    return int(topic_configs.get(MIN_IN_SYNC, 1))
+
+
+def get_lowest_factor(brokers: Sequence[Broker], setting: str) -> int:
+    """Return the fewest replicas that a broker gives new topics by this setting. Any broker may be the one that creates them."""
+    return min(int(broker.configs.get(setting, USUAL_REPLICAS)) for broker in brokers)
+
+
+def count_replicas(metadata: Metadata) -> dict[str, int]:
+    """Return each topic that is no run's -> the fewest replicas of one of its partitions."""
+    topics = {name: topic for name, topic in sorted(metadata.topics.items()) if not RUN_TOPIC.fullmatch(name)}
+    return {name: min((len(partition.replicas) for partition in topic.partitions), default=0) for name, topic in topics.items()}
+
+
+def _count_application_replicas(metadata: Metadata) -> dict[str, int]:
+    """Return the same without Kafka's internal topics, and without those that are just being created."""
+    internal = {topic.name for topic in INTERNAL_TOPICS}
+    counts = count_replicas(metadata)
+    return {name: count for name, count in counts.items() if count and name not in internal and not metadata.topics[name].is_internal}
+
+
+def list_replication_gaps(brokers: Sequence[Broker], replication: Replication) -> Iterator[str]:
+    """Yield a sentence for each kind of topic that has one replica, or is replicated otherwise than a run's topics."""
+    metadata = brokers[0].metadata
+    if len(brokers) == 1 and len(metadata.brokers) <= 1:
+        yield "there is one broker, so every topic has one replica, and replication is not tested"
+        return
+    if (default := get_lowest_factor(brokers, DEFAULT_FACTOR)) < replication.replicas:
+        replicas = format_count(default, "replica")
+        yield f"new topics get {replicas} by default ({DEFAULT_FACTOR}), but the run's topics have {replication.replicas}"
+    yield from _compare_topics(_count_application_replicas(metadata), replication)
+    counts = count_replicas(metadata)
+    for topic in INTERNAL_TOPICS:
+        if counts.get(topic.name) == 1:
+            yield f"{topic.name} has one replica, so {topic.users} can stop when one broker fails"
+        elif topic.name not in counts and get_lowest_factor(brokers, topic.setting) == 1:
+            yield f"{topic.name} gets one replica ({topic.setting}), so {topic.users} can stop when one broker fails"
+    if len(brokers) > max(replication.replicas, USUAL_REPLICAS):
+        yield f"the run's topics are on {replication.replicas} of {len(brokers)} brokers"
+
+
+def _compare_topics(counts: Mapping[str, int], replication: Replication) -> Iterator[str]:
+    if single := [name for name, count in counts.items() if count == 1]:
+        yield f"topics with one replica are down whenever their broker is, and are lost with its disk: {format_name_list(single)}"
+    if weaker := [name for name, count in counts.items() if 1 < count < replication.replicas]:
+        yield f"these topics have fewer replicas than the run's, so they may stop when those do not: {format_name_list(weaker)}"
+    if not replication.model:
+        return
+    most = max(counts.values())
+    if most > replication.replicas:
+        yield f"the run's topics imitate {replication.model}, which has the fewest replicas; -o replicas={most} tests topics with {most}"
+    if replication.configs:
+        settings = ", ".join(f"{name}={value}" for name, value in replication.configs.items())
+        yield f"the run's topics have {settings}, as {replication.model} has; a broker's setting does not override that"
+
+
+def name_unreplicated_state(brokers: Sequence[Broker], workload_options: Mapping[str, Any]) -> str:
+    """Return the internal topic that decides the load's transactions, if only one of several brokers has each of them; else ""."""
+    if len(brokers) == 1 or not workload_options.get(TRANSACTION_STATE.option):
+        return ""
+    count = count_replicas(brokers[0].metadata).get(TRANSACTION_STATE.name)
+    will_have_one = count is None and any(broker.configs.get(TRANSACTION_STATE.setting) == "1" for broker in brokers)
+    return TRANSACTION_STATE.name if count == 1 or will_have_one else ""

@@ -1,0 +1,29 @@
+"""A target names each way in which its clients are safer than a driver's default, and none that an option has switched off."""
+
+import pytest
+
+from splitbrain.harness.core.protocols.target import PlannedLoad
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.target_loading import read_target_options
+
+
+def list_assumptions(name, workload, options):
+    cls = find("targets", name)
+    target = cls(read_target_options(cls, options))
+    target.planned_load = PlannedLoad(workload, {}, None)
+    return " ".join(target.list_assumptions())
+
+
+@pytest.mark.parametrize(
+    ("name", "workload", "assumed", "plain"),
+    [
+        ("kafka", "log", "acks=all", {"acks": "1"}),
+        ("nats", "register", "each read", {"reads": "any"}),
+        ("consul", "set", "?consistent", {"reads": "default"}),
+        ("zookeeper", "set", "a write before", {"reads": "plain"}),
+        ("opensearch", "register", "each read", {"reads": "realtime"}),
+    ],
+)
+def test_a_safer_client_is_named(name, workload, assumed, plain):
+    assert assumed in list_assumptions(name, workload, {})
+    assert assumed not in list_assumptions(name, workload, plain)
