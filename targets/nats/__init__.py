@@ -16,13 +16,14 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, Database, find_run_ids
-from splitbrain.targets.nats import detect, fixes, preflight, start, streams, topology
+from splitbrain.targets.nats import detect, fixes, full_disk, preflight, start, streams, topology
 from splitbrain.targets.nats.client import NatsClient
 from splitbrain.targets.nats.connection import load_library
 from splitbrain.targets.nats.members import NatsMembers
@@ -194,6 +195,10 @@ class Nats(Database):
     def maintenance(self) -> Mapping[str, Action]:
         """Return a transfer of the leadership of the run's streams."""
         return {"step-down": UnsweptAction(topology.step_down)}
+
+    def full_disk_actions(self) -> FullDiskActions:
+        """Return large messages."""
+        return FullDiskActions(full_disk.write_ballast)
 
     async def version(self, access: Access) -> str:
         """Return the version from the server's INFO message."""

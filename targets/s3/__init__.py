@@ -16,12 +16,13 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Target
 from splitbrain.harness.core.urls import Server, Url, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import IMAGE_OPTION, TIDY_TIMEOUT_S, Database, choose_recipe, display_name
-from splitbrain.targets.s3 import detect, objects, preflight, start
+from splitbrain.targets.s3 import detect, full_disk, objects, preflight, start
 from splitbrain.targets.s3.client import S3Client
 from splitbrain.targets.s3.connection import NAME_PREFIX, NOT_FOUND, Refused, get_keys, load_library, use_bucket
 from splitbrain.targets.s3.url import BUCKET_NAME, read_s3_url
@@ -183,6 +184,10 @@ class S3(Database):
             except Refused as error:
                 problem = f"{display_name(node)} lacks what was written to {display_name(first)} ({error})"
                 raise Definite(f"{problem}; if they are separate stores, select one") from error
+
+    def full_disk_actions(self) -> FullDiskActions:
+        """Return large writes."""
+        return FullDiskActions(full_disk.write_ballast)
 
     async def version(self, access: Access) -> str:
         """Return SeaweedFS's version. Other stores do not report theirs."""

@@ -251,3 +251,13 @@ async def test_login_without_stream_permission_is_refused(tmp_path, login, says)
         assert (await right.survey(lab.site)).trouble == ""
     finally:
         lab.kill()
+
+
+async def test_ballast_takes_space_but_is_in_no_set(lab):
+    client = await lab.client("n1")
+    await client.add("ballast", 1)
+    await lab.target.full_disk_actions().press(lab.access("n1"))
+    stream = await client.connection.api(f"STREAM.INFO.{await client.ensure_stream('messages')}")
+    assert stream["state"]["bytes"] > 2 * 4096
+    assert await client.elements("ballast") == [1]
+    await client.close()

@@ -178,3 +178,12 @@ def test_default_runs_race_conditional_writes_and_list_under_load():
     assert set_up(Plan("s3", workload="set")).options["reads"] > 0
     assert set_up(Plan("s3", workload_options={"cas": False})).options["cas"] is False
     assert set_up(Plan("s3", consistency="sequential")).options["cas"] is False
+
+
+@pytest.mark.parametrize(("answer", "is_full"), [((200, ""), False), (error(507, "XMinioStorageFull"), True)])
+async def test_only_the_stores_own_answer_shows_a_full_disk(answer, is_full):
+    target = make_target("s3")
+    with scripted_server(answer) as (port, requests):
+        complaint = await target.full_disk_actions().press(target.access(NODE, make_site(port)))
+    assert bool(complaint) is is_full
+    assert [each.path for each in requests] == ["/splitbrain-r1/splitbrain-r1-ballast"]  # the clean-up finds it by this prefix

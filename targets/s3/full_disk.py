@@ -1,0 +1,24 @@
+"""Asks a store for space. MinIO tells only its clients that a drive is full, and logs nothing."""
+
+from __future__ import annotations
+
+from splitbrain.harness.core.errors import Indefinite
+from splitbrain.harness.core.protocols.full_disk import BALLAST_BYTES
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.s3.connection import Bucket, use_bucket
+from splitbrain.targets.s3.objects import NO_SPACE
+
+
+async def write_ballast(access: Access) -> str:
+    """Overwrite a large object that no client reads. Return the store's answer if that says that it is full, else ""."""
+    try:
+        await use_bucket(access, _put_ballast)
+    except Indefinite as error:
+        if not NO_SPACE.match(str(error)):
+            raise
+        return str(error)
+    return ""
+
+
+def _put_ballast(bucket: Bucket) -> None:
+    bucket.call("put_object", Key=f"{bucket.prefix}ballast", Body=bytes(BALLAST_BYTES))
