@@ -11,7 +11,7 @@ import socket
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.error_words import name_error
+from splitbrain.harness.core.error_words import name_error, reword_op_error
 from splitbrain.harness.core.errors import AccessError as AccessError
 from splitbrain.harness.core.errors import Definite, Indefinite, ProtectionError, SetupError, SplitbrainError, UsageError, is_denied
 from splitbrain.harness.core.protocols.containers import Survey
@@ -43,8 +43,10 @@ async def diagnose_no_answer(
         return SetupError(f"{name} answers the preflight check with an error: {text}", NOTHING_TOUCHED, hint)
     if is_by_url(access.options) and "closed" in text.lower():
         hint = "if it is a proxy that drops status queries, give the server's own URL; otherwise check the scheme and TLS parameters"
-        return SetupError(f"{name} accepts the connection, but closes it without an answer: {text}", NOTHING_TOUCHED, hint)
-    return SetupError(f"{name} does not answer: {text}", NOTHING_TOUCHED, no_answer_hint(access.options, access.node, tls_hint))
+        return SetupError(f"{name} accepts the connection, but closes it without an answer: {reword_op_error(text)}", NOTHING_TOUCHED, hint)
+    return SetupError(
+        f"{name} does not answer: {reword_op_error(text)}", NOTHING_TOUCHED, no_answer_hint(access.options, access.node, tls_hint)
+    )
 
 
 def no_answer_hint(options: Mapping[str, Any], node: Node, more: str = "") -> str:

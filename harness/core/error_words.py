@@ -29,7 +29,7 @@ _CLASS = re.compile(r"(\w*(?:Error|Exception)|Definite|Indefinite|NotLeader|Comp
 def explain_error(error: BaseException) -> str:
     """Return the first line of an error's message, shortened and with secrets masked, or what its class means if it has none."""
     message = mask(str(error)).strip().partition("\n")[0][:MAX_MESSAGE_CHARS]
-    return _choose_words(type(error).__name__, message) if message else name_error(error)
+    return _choose_words(type(error).__name__, reword_op_error(message)) if message else name_error(error)
 
 
 def name_error(error: BaseException) -> str:

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
-from splitbrain.harness.core.error_words import explain_error
+from splitbrain.harness.core.error_words import explain_error, reword_op_error
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError
 from splitbrain.harness.core.followers import ask_ready, learn_starting_refusals
 from splitbrain.harness.core.masking import mask
@@ -241,7 +241,7 @@ async def _poll_until_ready(
         if answer is None:
             del awaited[access.node.name]
             return None
-        last_reply = answer if isinstance(answer, str) else f"{RETURNED} {mask(repr(answer))[:80]}"
+        last_reply = reword_op_error(answer) if isinstance(answer, str) else f"{RETURNED} {mask(repr(answer))[:80]}"
         awaited[access.node.name] = last_reply
         status = None
         try:

@@ -15,6 +15,7 @@ from kafka.net.sasl.scram import ScramClient
 from kafka.protocol.metadata import ApiVersionsRequest
 from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 
+from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import AccessError, Definite, Indefinite
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.kafka.errors import check_code, name_error
@@ -73,7 +74,7 @@ class Connection:
         try:
             connection = cls(*await asyncio.open_connection(*endpoint))
         except OSError as error:
-            raise Definite(f"no connection: {type(error).__name__}") from error
+            raise Definite(f"no connection: {explain_error(error)}") from error
         with contextlib.ExitStack() as on_failure:
             on_failure.callback(connection.close)
             try:

@@ -31,6 +31,8 @@ Tables = Sequence[tuple[AssessedService, Sequence[TableRow]]]
 def format_table(results: Results, width: int) -> list[str]:
     """Return the lines of the table. A narrow one has no column for anomalies, and a very narrow one no columns at all."""
     tables = [(service, list(list_table_rows(results, service))) for service in get_assessed(results).services]
+    if not any(rows for _, rows in tables):
+        return []
     layouts = [_align(tables, width, gap, has_anomaly_column=True) for gap in (COLUMN_GAP, NARROW_GAP)]
     whole = min(filter(None, layouts), key=len, default=None)
     narrow = _align(tables, width, NARROW_GAP, has_anomaly_column=False)

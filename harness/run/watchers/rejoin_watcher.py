@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.check.timeline.primary_polls import TERM_ENDED
-from splitbrain.harness.core.error_words import explain_error
+from splitbrain.harness.core.error_words import explain_error, reword_op_error
 from splitbrain.harness.core.followers import ask_ready
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.fault import Running
@@ -37,7 +37,7 @@ async def probe_node(running: Running, node: str, limit_s: float) -> str | None:
         reply = await asyncio.wait_for(ask_ready(running.target, running.access(node)), scale_limit(limit_s))
     except Exception as error:  # the target's code may fail while its nodes are broken
         return explain_error(error)
-    return None if reply is None else str(reply)
+    return None if reply is None else reword_op_error(str(reply))
 
 
 class RejoinWatcher:
