@@ -266,8 +266,8 @@ def wrap_paragraph(label: str, text: str, width: int) -> list[str]:
     is_verdict = label.isupper()
     # At the usual width, the verdict may run over so that it stays on one line.
     max_verdict_chars = MAX_VERDICT_LINE_CHARS if width == WIDTH else width - len(prefix)
-    # A narrow terminal would break a warning within its words. One with something to copy stays whole all the same.
-    is_prose = label == "warning" and width < WIDTH and not re.search("[`/]", text)
+    # A terminal would break a warning within its words. One with something to copy stays whole all the same.
+    is_prose = label == "warning" and width != WIDTH and not re.search("[`/]", text)
     if (label in UNWRAPPED_LABELS and not is_prose) or (is_verdict and len(text) < max_verdict_chars):
         return [(margin if number else prefix) + line for number, line in enumerate(text.split("\n"))]
     text, commands = re.subn(r"`splitbrain [^`\n]*`", lambda match: match[0].replace(" ", "\0"), text)

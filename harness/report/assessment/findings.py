@@ -32,7 +32,7 @@ NOT_PROVOKED = "nothing yet: none of the failures provokes this"
 WARNING_TITLES = {
     Harm.LOSS: "loses writes",
     Harm.SPLIT_BRAIN: "has two primaries at once",
-    Harm.LEFT_DOWN: "is not fully started again",
+    Harm.LEFT_DOWN: "needs a restart by hand",
     Harm.OUTAGE: "stops taking writes",
     Harm.RISK: "is at risk of losing data",
 }
