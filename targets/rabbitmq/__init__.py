@@ -17,12 +17,13 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Recipe, Site, Target
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import PASSWORD_OPTION, TIDY_TIMEOUT_S, Database, build_snapshot_option, serving_nodes
-from splitbrain.targets.rabbitmq import detect, fixes, limits, preflight, start, topology
+from splitbrain.targets.rabbitmq import detect, fixes, full_disk, limits, preflight, start, topology
 from splitbrain.targets.rabbitmq.client import QUEUE_TYPES, Publisher, QueueRegistry, RabbitClient
 from splitbrain.targets.rabbitmq.connection import DELIVERY_LIMIT, DOCS_URL, load_library
 from splitbrain.targets.rabbitmq.preflight import read_memory_budget
@@ -211,6 +212,10 @@ class RabbitMQ(Database):
                 if not await connection.exists(queue):
                     return f"{queue} cannot be used yet"
         return None
+
+    def full_disk_actions(self) -> FullDiskActions:
+        """Return the question for the disk alarm."""
+        return FullDiskActions(full_disk.find_alarm)
 
     async def version(self, access: Access) -> str:
         """Return the version that the server reports."""

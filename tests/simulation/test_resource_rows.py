@@ -2,11 +2,13 @@
 
 from unittest.mock import AsyncMock
 
+import pytest
+
 from splitbrain.harness.store.events import read_events
 from splitbrain.nemeses.clock import NOT_FOLLOWED
 from testkit.simulation.running import run
 from testkit.simulation.stores import Store
-from testkit.simulation.target import SimulatedStore
+from testkit.simulation.target import SimulatedStore, get_world
 
 
 def get_omission(assessment, failure):
@@ -19,6 +21,24 @@ def test_rows_that_do_not_reach_the_server_are_not_played(tmp_path):
     assert (assessment.rows, assessment.results.valid) == ({}, "unknown")
     assert get_omission(assessment, "clock-step") == NOT_FOLLOWED
     assert "neither reported a lack of space nor exited" in get_omission(assessment, "disk-full")
+
+
+@pytest.mark.parametrize(("is_overloaded", "verdict"), [(False, False), (True, "unknown")])
+def test_a_server_that_a_full_disk_breaks_silently_keeps_its_row(tmp_path, monkeypatch, is_overloaded, verdict):
+    actions, broken, ready = SimulatedStore.full_disk_actions(None), set(), SimulatedStore.ready
+
+    async def press(access):
+        world = get_world(access.site)
+        if any(shard.lacks_space(world.servers[access.node.name]) for shard in world.shards):
+            broken.add(access.node.name)  # only in the row's own process
+
+    async def refuse_if_broken(target, access):
+        return "login refused" if access.node.name in broken else await ready(target, access)
+
+    monkeypatch.setattr(SimulatedStore, "full_disk_actions", lambda _: actions._replace(press=press))
+    monkeypatch.setattr(SimulatedStore, "ready", refuse_if_broken)
+    assessment = run(tmp_path, Store(overloaded=is_overloaded), "--nemesis", "assess,replica-restart,disk-full")
+    assert (assessment.rows["disk-full"].valid, assessment.results.valid) == (verdict, verdict)
 
 
 def test_a_server_that_cannot_tell_its_time_gets_the_step(tmp_path, monkeypatch):

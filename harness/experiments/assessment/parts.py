@@ -84,6 +84,8 @@ def explain_late_omission(design: Design, results: Results) -> str:
     """Return why a row's run has left out its faults, or "" if it has not, or has found a violation without them."""
     if results.valid is False:
         return ""
+    if any(reason.code == "recovery-undecided" for reason in results.list_reasons()):  # a full disk can break a node that says nothing
+        return ""
     for fault in design.faults:
         facts = results.coverage.get("faults", {}).get(fault, {})
         if not facts.get("possible", True):
