@@ -46,11 +46,11 @@ class NotRecovered:
         """Return the verdict, with one anomaly per node that did not recover."""
         damaged = {node for event in context.events if event.get("event") == "may-exit" and event["for_good"] for node in event["nodes"]}
         damaged |= {node for event in context.events if event.get("event") == "retired" for node in event["nodes"]}
-        anomalies = [
-            _describe_node(event, history, context)
-            for event in context.events
-            if event.get("event") == "not-recovered" and event["node"] not in damaged
-        ]
+        first_reports: dict[str, Mapping[str, Any]] = {}  # a fault may report a node before the run's own wait does
+        for event in context.events:
+            if event.get("event") == "not-recovered" and event["node"] not in damaged:
+                first_reports.setdefault(event["node"], event)
+        anomalies = [_describe_node(event, history, context) for event in first_reports.values()]
         heal = find_final_heal(history)
         down_nodes = [anomaly.witness["node"] for anomaly in anomalies]
         if down_nodes and (remaining := _describe_remaining_faults(heal, context, down_nodes)):

@@ -1,7 +1,9 @@
 """Compose down: a whole project is taken down and brought up again, as by `docker compose down` and `docker compose up`.
 
 Breaks        data outside named volumes and bind mounts, volumes at the wrong path, remembered addresses, jobs that fail a second time.
-Kinds         one kind. It hits all containers of the project, whatever `target` selects; `for` is the time between `down` and `up`.
+Kinds         By default it hits all containers of the project, whatever `target` selects; `for` is the time between `down` and `up`.
+              With `apply`, there is no `down`: `up` applies the override of --apply, and replaces only the containers that it changes. The
+              override's steps before `up` begin the fault. That works once for each copy.
 Mechanism     Compose stops the containers. They are removed, with each volume that the original would not get back: anonymous ones, those
               of an image's VOLUME, and those that the copy has added. Compose then starts new ones, at any addresses, and repeats the jobs.
 Proof         the Engine has removed each container. Exercised: the same.
@@ -16,6 +18,7 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.addresses import MOVING_ADDRESSES
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
 from splitbrain.harness.core.protocols.consequences import Consequence
@@ -35,8 +38,13 @@ class ComposeDown(Fault):
     impact: ClassVar = Impact(state="down", crashes=True, disk="removed")
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "`docker compose down`, and `up` when the fault ends (only on a copy)"
+    options: ClassVar = {"apply": Option(False, "instead of `down`, let `up` apply the override of --apply")}
     everywhere: ClassVar[bool] = True
     extra_heal_s: ClassVar[float] = 3 * STEP_LIMIT_S  # for `up`, the jobs and the set-up
+
+    def get_impact(self, params: Mapping[str, Any]) -> Impact | None:
+        """Return the impact. Which containers an override replaces, and when, is up to Compose."""
+        return Impact(crashes=True, is_staggered=True) if params.get("apply") else super().get_impact(params)
 
     def needs(self, params: Mapping[str, Any]) -> list[str]:
         """Return that the clients must follow the nodes, which may swap their addresses."""
@@ -51,13 +59,17 @@ class ComposeDown(Fault):
         return "all", {}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Take the project down."""
-        recreator = view.running.cluster.recreator if view.running is not None else None
-        if recreator is None:
+        """Take the project down, or begin to apply the override."""
+        cluster = view.running.cluster if view.running is not None else None
+        if cluster is None or cluster.recreator is None:
             return Outcome("skipped", "it needs a copy of a Compose project: --compose FILE")
         if active := await plane.traces():
             return Outcome("skipped", f"it would end another fault early: {active[0]}")
-        return await proved(plane, token, await recreator.take_down(token))
+        if not params.get("apply"):
+            return await proved(plane, token, await cluster.recreator.take_down(token))
+        if cluster.applier is None:
+            return Outcome("skipped", "it needs an override: --apply FILE")
+        return await proved(plane, token, await cluster.applier.begin(token))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Bring the project up."""

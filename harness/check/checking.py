@@ -162,9 +162,11 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     verdicts = withdraw_after_discard(verdicts, history, context.events)
     verdicts |= check_dead_answers(history, context)
     if context.is_run:
+        from splitbrain.harness.check.restarts.applied_change import judge_applied_change
         from splitbrain.harness.check.restarts.stays_down import check_reboots
 
         verdicts |= check_missing_ids(history) | check_reboots(context)
+        verdicts = judge_applied_change(context.events, verdicts)
     verdicts = discard_if_load_strayed(verdicts, context.events)
     # From here on, the steps only explain the verdict. If one fails, that becomes a note.
     notes = [*history.notes, *([_describe_route(history, verdicts)] if request.notes_route else ())]
@@ -257,6 +259,7 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     from splitbrain.harness.check.remedies.failovers import add_failover_advice
     from splitbrain.harness.check.remedies.fixes import list_standing_risks, select_fixes
     from splitbrain.harness.check.remedies.volumes import add_volume_fixes
+    from splitbrain.harness.check.restarts.applied_change import explain_applied_change
     from splitbrain.harness.check.restarts.left_down import add_left_down
     from splitbrain.harness.check.restarts.stays_down import explain_reboots
     from splitbrain.harness.store.plan import read_plan
@@ -320,6 +323,8 @@ def _describe_run(case: Case, results: Results, request: CheckRequest) -> None:
     with _note_if_fails("the comparison with the restart policies", results.incomplete):
         add_left_down(results, context, case.timeline)
         explain_reboots(results, context)
+    with _note_if_fails("the summary of the change", results.incomplete):
+        explain_applied_change(results, context.events)
     if results.valid is False:
         with _note_if_fails("the comparison with known findings", results.incomplete):  # it drops one that contradicts the fixes
             results.known = match_known_finding(read_plan(folder / "plan.toml"), results)

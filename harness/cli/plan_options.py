@@ -35,6 +35,8 @@ def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
     else:
         plan, to_apply = Plan(target=target), set(options) - {"target"}
     apply_options(plan, options, only=to_apply)
+    if "apply" in explicit and not plan.apply:  # an unset variable must not test the unchanged project
+        raise UsageError("--apply is empty", way_out="give a Compose override: --apply fix.yaml")
     if replay is not None and to_apply & {"nemesis", "schedule"} == {"schedule"}:
         plan.nemesis = []  # a replay replaces the plan's random faults
     elif replay is not None and to_apply & {"nemesis", "schedule"} == {"nemesis"}:

@@ -136,6 +136,8 @@ class Replay:
         if plan.compose_files and not plan.compose:  # otherwise the user has given --compose
             yield f"build and start the services of {', '.join(plan.compose_files)}"
         if not plan.compose or split_compose_files(plan.compose):  # these also decide what the user's own file runs
+            if plan.apply and plan.apply == self._source_as_read.change:
+                yield f"build and start the services of {plan.apply}, and run its steps in them (--apply)"
             yield from (f"give the services the variables in {file}" for file in plan.env_file if file in self._source_as_read.env_files)
             if plan.project_directory and plan.project_directory == self._source_as_read.project_directory:
                 yield f"build and mount what is in {plan.project_directory} (--project-directory)"

@@ -32,7 +32,7 @@ MODES = {
         "Test a disposable copy of a Compose file, with every fault.",
         ("compose.yaml", "-f compose.yaml -f ci.yaml --env-file ci.env", "./shop --profile cluster --set-up ./form-cluster.sh"),
         {"compose", "service", "via", "client", "isolation_table", "keep", "jobs", COPY},
-        f"By default, each of these failures is played alone: {', '.join(list_failure_names())}.",
+        f"Each of these failures is played alone, the first only with --apply: {', '.join(list_failure_names())}.",
     ),
     "recording": Mode(
         "Test an application with the requests of its own tests.", ("--compose shop -- pytest tests/e2e", "--compose shop --record")

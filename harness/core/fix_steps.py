@@ -11,6 +11,7 @@ import msgspec
 
 STEPS_KEY = "x-splitbrain-steps"  # in the override, where each `$` is doubled
 STEPS_LABEL = "steps"
+REDIS_PASSWORD = "REDISCLI_AUTH"  # valkey-cli reads it too
 SUBCOMMANDS = {"stop": ("stop",), "remove": ("rm", "-f"), "create": ("up", "--no-start", "--no-deps"), "up": ("up", "-d")}
 
 # Compose may replace a container that `up --no-start --no-deps` has just created, and so discard the data that was put into it.

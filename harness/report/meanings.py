@@ -114,6 +114,8 @@ ANOMALY_MEANINGS: dict[str, str] = {
     # runs
     "not-recovered": "a node or an operation did not recover after all faults were healed",
     "stays-down": "Docker would not start a needed service again after a reboot",
+    "step-failed": "a step of the applied override failed",
+    "login-removed": "after the change, a server no longer demands a password",
     "latency-too-high": "the p99 latency exceeded the limit",
     "outage-too-long": "writes or reads were down for longer than the limit",
     "majority-outage": "the system stopped serving for longer than it promises, although a majority of its nodes was healthy",

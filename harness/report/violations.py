@@ -31,6 +31,8 @@ STALE_READ_TYPES = frozenset({"stale-read", "nonlinearizable"})  # types about s
 RECOVERY_TYPES = (
     "not-recovered",
     "stays-down",
+    "step-failed",
+    "login-removed",
     "no-failover",
     "two-primaries",
     "replicas-differ",

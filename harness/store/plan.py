@@ -117,6 +117,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     named_path: str = ""  # the folder or single file that `compose` named, for which Compose may choose other `compose_files`
     failure: str = ""  # for a row of an assessment: the only episode of the default (harness/run/planning/failures.py)
     crash_places: bool = True  # the default crashes nodes at rare file operations; false in the plans of earlier releases
+    apply: str = ""  # an override that the copy starts without; the row `apply` applies it
     tried_places: dict[str, int] = {}  # for a run of a search: how often its earlier runs have crashed a node at each place
 
     @property
@@ -154,9 +155,14 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
 
     @property
     def copy_source(self) -> CopySource:
-        return CopySource(
-            tuple(self.compose_files), tuple(self.profile), tuple(self.without), self.set_up, tuple(self.env_file), self.project_directory
-        )
+        files, profiles, without, env_files = map(tuple, (self.compose_files, self.profile, self.without, self.env_file))
+        return CopySource(files, profiles, without, self.set_up, env_files, self.project_directory, self.apply)
+
+    def after_change(self) -> Plan:
+        """Return the plan for the project that has the override of `apply` from its start."""
+        if not self.apply:
+            return self
+        return msgspec.structs.replace(self, compose_files=[*self.compose_files, self.apply], apply="", named_path="")
 
     @property
     def is_borrowed(self) -> bool:
@@ -174,6 +180,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
             "--profile": ",".join(self.profile),
             "--without": ",".join(self.without),
             "--set-up": mask_command(self.set_up),  # they are printed and stored
+            "--apply": self.apply and os.path.relpath(self.apply),
         }
 
     @property
@@ -354,6 +361,8 @@ def map_copy_paths(plan: Plan, transform: Callable[[str], str]) -> None:
     plan.compose_files, plan.env_file = list(map(transform, plan.compose_files)), list(map(transform, plan.env_file))
     if plan.project_directory:
         plan.project_directory = transform(plan.project_directory)
+    if plan.apply:
+        plan.apply = transform(plan.apply)
 
 
 def _restore_paths(plan: Plan, paths: dict[str, str], run: Path, allow_code: bool) -> None:

@@ -59,6 +59,7 @@ class Results(msgspec.Struct):
                        "serving": how many nodes have clients, if not all do, and "overrides": an attached system's replaced settings;
                        "own": the settings that the run took from it; "defect": a defect that the target saw, which explains the violations;
                        "assumes": the safe settings of the run's clients that an application's driver may lack;
+                       "applied": in the run of the row `apply`, the services that the override has "recreated", "added" and left "down";
                        "application" and "database": their names, if the load went to one and the faults to the other
     availability       what each fault, or group of overlapping ones, cost: downtime, failover, rejoin and lost writes
     fixes              if invalid: the system's settings that explain the violations, and what to change

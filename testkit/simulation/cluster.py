@@ -18,12 +18,13 @@ from splitbrain.harness.clusters.detection import assign_instances, select_insta
 from splitbrain.harness.core.overload import CPU, OVERLOAD_EVENT, WINDOW_S
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSpec, Status
 from splitbrain.harness.core.protocols.containers import Container, Instance
-from splitbrain.harness.core.protocols.copies import Copy, CopySource
+from splitbrain.harness.core.protocols.copies import Copy, CopySource, PendingChange
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.restarts import NO_POLICY, POLICIES_EVENT
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.store.logs import SERVICE_LOG
 from testkit.simulation.addresses import SimulatedMover, get_address
+from testkit.simulation.applying import SimulatedApplier
 from testkit.simulation.faults import SimulatedFaults
 from testkit.simulation.recreation import SimulatedRecreator
 from testkit.simulation.restarts import SimulatedRestarter
@@ -69,11 +70,13 @@ class Copies:
 
     @contextlib.contextmanager
     def open_copy(self, source: CopySource) -> Iterator[Copy]:
-        store = msgspec.convert(msgspec.json.decode(Path(source.files[0]).read_bytes())[STORE_KEY], Store)
+        switches = [msgspec.json.decode(Path(file).read_bytes())[STORE_KEY] for file in source.files]
+        store = msgspec.convert({name: value for each in switches for name, value in each.items()}, Store)
+        change = PendingChange(Path(source.change).name, source.change) if source.change else None
         with tempfile.TemporaryDirectory(prefix="simulation-") as folder:
             file = Path(shutil.copy(source.files[0], folder))
             save_world(World(store), file.with_name(WORLD_FILE))
-            yield Copy(Path(folder).name, PROJECT, str(file), host=CLUSTER)
+            yield Copy(Path(folder).name, PROJECT, str(file), host=CLUSTER, change=change)
 
     @contextlib.asynccontextmanager
     async def open_project(self, copy: Copy) -> AsyncIterator[Project]:
@@ -96,6 +99,8 @@ class SimulatedCluster(ClusterDefaults):
         self.plane = SimulatedFaults(self.world)
         self.mover = SimulatedMover(self.world)
         self.recreator = SimulatedRecreator(self.world, self.plane, spec.emit)
+        if (change := spec.attach.copy.change) is not None:
+            self.applier = SimulatedApplier(self.world, self.plane, spec.emit, change)
         project = Project(self.world)
         self.nodes, self.apart = assign_instances(spec.target, project.nodes, project.seen)
         self.restarter = SimulatedRestarter(self.world, self.nodes, spec.emit)

@@ -9,7 +9,7 @@ from testkit.simulation.comparison import ROUNDING_S, list_mismatches
 from testkit.simulation.running import RATE, assess
 from testkit.simulation.stores import START_S, STUCK_LINE, Store
 
-ROWS = [failure.name for failure in FAILURES]
+ROWS = [failure.name for failure in FAILURES if failure.name != "apply"]  # test_apply.py has that
 SOUND = Store(controller=True)
 CARELESS = Store(controller=True, waits_for_replicas=False, syncs=False, hands_over=False, keeps_primary=False)
 UNFENCED = Store(fences=False)

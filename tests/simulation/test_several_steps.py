@@ -6,7 +6,6 @@ import pytest
 
 from splitbrain.harness.core.failures import catalog
 from splitbrain.harness.core.failures.steps import hit_primary, hit_replica
-from splitbrain.harness.experiments.assessment import playing
 from testkit.simulation.running import assess
 from testkit.simulation.stores import Store
 
@@ -20,7 +19,6 @@ def declare(monkeypatch):
     def declare_row(steps):
         rows = (dataclasses.replace(catalog.find_failure("primary-kill"), name=NAME, steps=steps),)
         monkeypatch.setattr(catalog, "FAILURES", rows)
-        monkeypatch.setattr(playing, "FAILURES", rows)
 
     return declare_row
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.compose_option import join_compose_files, may_set_variable
 from splitbrain.harness.core.durations import name_limit_option
+from splitbrain.harness.core.protocols.applying import read_applied_change
 from splitbrain.harness.core.util.node_labels import find_nodes_event
 from splitbrain.harness.store.results import Results
 
@@ -24,7 +25,7 @@ def add_copy_facts(results: Results, plan: Plan, events: Sequence[Mapping[str, A
     has_withheld = any(facts.get("withheld") for facts in (results.coverage.get("faults") or {}).values())
     for event in events:
         if event["event"] == "copy":
-            results.tested["copy_of"] = [os.path.basename(file) for file in plan.compose_files]
+            results.tested["copy_of"] = [os.path.basename(file) for file in plan.after_change().compose_files]
             if added := {service: sorted(points) for service, points in event.get("added_volumes", {}).items() if points}:
                 results.tested["added_volumes"] = added
             if plan.env_file:
@@ -35,6 +36,8 @@ def add_copy_facts(results: Results, plan: Plan, events: Sequence[Mapping[str, A
 
 def describe_data_without_volume(events: Sequence[Mapping[str, Any]]) -> list[str]:
     """Return one warning for all tested services whose data is in a volume only in the copy, if there are any."""
+    if read_applied_change(events) is not None:  # the volumes are those before the change
+        return []
     added: dict[str, Any] = next((event.get("added_volumes", {}) for event in events if event["event"] == "copy"), {})
     tested = set((find_nodes_event(events).get("roles") or {}).values())
     for event in events:  # a volume is added wherever an image suggests data, but the survey knows who has some

@@ -100,6 +100,8 @@ def format_fault_phrase(fault: FaultInterval) -> str:
     """Format a fault as a phrase: `partition isolating n1 (4.1 to 6.8 s)`, `kill of n2 (from 3.0 s on)`."""
     start, until = f"{fault.start / 1e9:.1f}", f"{fault.end / 1e9:.1f} s" if fault.end is not None else ""
     when = f"{start} to {until}" if until else f"from {start} s on"
+    if _applies_override(fault):
+        return f"change ({when})"
     links = _format_links(fault)
     location = f"{links} {describe_point(fault.value)}".strip() if links else describe_value(fault.value)
     return f"{DISPLAY_NAMES.get(fault.kind, fault.kind)} {location} ({when})".replace("  ", " ")
@@ -140,7 +142,14 @@ def describe_fault_clause(fault: FaultInterval, node_count: int, primaries: Coll
 
 def _name_kind(fault: FaultInterval) -> str:
     name = fault.value.get("name") if isinstance(fault.value, dict) else None
+    if _applies_override(fault):
+        return "change"
     return f"command {name}" if fault.kind == "command" and name else to_noun(fault.kind)
+
+
+def _applies_override(fault: FaultInterval) -> bool:
+    params = fault.value.get("params") if isinstance(fault.value, dict) else None
+    return fault.kind == "compose_down" and isinstance(params, dict) and bool(params.get("apply"))
 
 
 def to_noun(kind: str) -> str:
@@ -167,7 +176,7 @@ def _find_action(fault: FaultInterval, node_count: int) -> tuple[list[str], str]
         return struck, "added"
     if fault.kind == "upgrade" and struck and (version := _name_new_version(fault)):
         return struck, f"moved to {version}"
-    if fault.kind == "command":
+    if fault.kind == "command" or _applies_override(fault):
         return struck, f"given the {_name_kind(fault)}"
     if fault.kind in PARTICIPLES and (stall := describe_stall(fault.value, is_brief=True)):
         return struck, f"{PARTICIPLES[fault.kind]} {stall}"

@@ -11,6 +11,7 @@ from typing import Any, cast
 import msgspec
 
 from splitbrain.harness.clusters.docker import record as docker_record
+from splitbrain.harness.clusters.docker.copies.applier import CopyApplier
 from splitbrain.harness.clusters.docker.copies.editor import CopyEditor
 from splitbrain.harness.clusters.docker.copies.mover import CopyMover
 from splitbrain.harness.clusters.docker.copies.recreator import CopyRecreator
@@ -57,6 +58,9 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
             self.recreator = self._copy_recreator = CopyRecreator(
                 engine, self.spec.attach.copy, cluster, self._containers, self._leave_down
             )
+            if self.spec.attach.copy.change is not None:
+                copy, exits = self.spec.attach.copy, self._exit_reports
+                self.applier = CopyApplier(engine, copy, cluster, self._containers, self._roster, exits, self._leave_down)
 
     def _leave_down(self, node: str) -> None:
         self.finished |= {node}  # so that no heal starts it

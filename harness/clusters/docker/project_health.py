@@ -20,6 +20,7 @@ from splitbrain.harness.clusters.commands import TIMEOUT_EXIT_CODE
 from splitbrain.harness.clusters.docker.attach import list_running_with_siblings
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.health_checks import get_health_command, run_health_check
+from splitbrain.harness.core.protocols.node_changes import CONTAINER_REMOVED
 from splitbrain.harness.core.util.deadlines import Deadline
 
 STARTUP_S = 60.0  # for which a container that is starting with the run may take to pass its first check
@@ -92,7 +93,7 @@ class ProjectHealth:
         while not is_hurried():
             inspected = self._inspect(name)
             if inspected is None:
-                return "was removed"
+                return CONTAINER_REMOVED
             state = inspected["State"]
             if not state["Running"] and not state.get("Restarting"):  # nothing will start it
                 return f"exited with code {state['ExitCode']}"

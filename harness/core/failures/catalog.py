@@ -19,8 +19,24 @@ from splitbrain.harness.core.failures.steps import (
     isolate_primary,
 )
 from splitbrain.harness.core.protocols.addresses import ONLY_IN_COPY
+from splitbrain.harness.core.protocols.applying import APPLY
+
+BEFORE_UP_S = 0.1  # any longer pause after an override's first steps would count as downtime
 
 FAILURES = (
+    Failure(
+        name=APPLY,
+        says="the change is applied",
+        manual="Only with `--apply FILE`: [that override is applied](apply-a-fix.md#rehearse-a-change), as by `docker compose up -d`.",
+        steps=lambda layout: [{"fault": "compose_down", "apply": True, "target": "all", "for": BEFORE_UP_S}],
+        needs=(),
+        copy_only="it changes the project, so it needs a copy: --compose FILE",
+        must_be_named=False,
+        spoils_copy=True,  # its new volumes are on no disk that can fail
+        expects=Expectation.RETURN,
+        loses_by=(),
+        loses_unreplaced_by=(),
+    ),
     Failure(
         name="replica-restart",
         says="a replica restarts",

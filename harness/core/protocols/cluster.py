@@ -19,6 +19,7 @@ import msgspec
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.addresses import AddressMover
+from splitbrain.harness.core.protocols.applying import Applier
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
 from splitbrain.harness.core.protocols.entry_point import EntryPoint
@@ -193,6 +194,7 @@ class ClusterDefaults(Defaults, Protocol):
     command_variables: Mapping[str, str] = EMPTY_ENV  # what a user's command on the controller needs to address this cluster
     former_nodes: Sequence[Node] = ()  # those that were removed during the run, and so are no longer in `nodes`
     recreator: Recreator | None = None  # only a disposable copy has one
+    applier: Applier | None = None  # only a copy with a pending change has one
     editor: NodeEditor | None = None  # only a disposable copy has one
     mover: AddressMover | None = None  # likewise
     restarter: Restarter | None = None  # only containers that a run has attached to have restart policies

@@ -7,6 +7,8 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.fix_steps import Step
+
 UNTRACED = "system calls are traced only if Splitbrain's launcher starts the server, and your containers keep their entry points"
 
 
@@ -38,6 +40,7 @@ class CopySource(msgspec.Struct, frozen=True):
     set_up    a shell command that forms the cluster once its containers are up
     env_files  the files with variables that replace `.env`, as absolute paths
     project_directory  the folder to which relative paths refer; "" for that of the first file
+    change    an override that the copy starts without, but is prepared to get; "" for none
     """
 
     files: tuple[str, ...] = ()
@@ -46,6 +49,7 @@ class CopySource(msgspec.Struct, frozen=True):
     set_up: str = ""
     env_files: tuple[str, ...] = ()
     project_directory: str = ""
+    change: str = ""
 
     def __bool__(self) -> bool:
         return bool(self.files)
@@ -78,6 +82,21 @@ class AdvertisedAddress(msgspec.Struct, frozen=True):
     port: int
 
 
+class PendingChange(msgspec.Struct, frozen=True):
+    """An override that a copy is prepared to get.
+
+    name      that of the user's file
+    file      the copy's next Compose file, beside its present one
+    replaced  the services whose settings it changes
+    steps     the override's own, as far as they concern services of the copy
+    """
+
+    name: str
+    file: str
+    replaced: tuple[str, ...] = ()
+    steps: tuple[Step, ...] = ()
+
+
 class Copy(msgspec.Struct, frozen=True):
     """A copy that is running. It is never stored, so each replay starts another.
 
@@ -91,6 +110,7 @@ class Copy(msgspec.Struct, frozen=True):
     host      the cluster whose `copy_host` has started it; "" if Docker has
     absent_stores  each service that seems to hold data but is left out -> why, as a clause
     data_services  the services that seem to be a store or a part of one, by their settings alone
+    workers   the services that have neither finished nor opened a port at its start
     """
 
     id: str
@@ -105,6 +125,8 @@ class Copy(msgspec.Struct, frozen=True):
     host: str = ""
     absent_stores: dict[str, str] = {}
     data_services: tuple[str, ...] = ()
+    workers: tuple[str, ...] = ()
+    change: PendingChange | None = None
 
     @property
     def environment(self) -> dict[str, str]:

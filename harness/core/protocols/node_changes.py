@@ -14,6 +14,7 @@ from splitbrain.harness.core.protocols.containers import Container, Launch
 
 NODE_CHANGED = "node-changed"
 CAUGHT_UP = "caught-up"  # an event: the target has confirmed that this `node`, which began empty, has all data
+CONTAINER_REMOVED = "was removed"  # a `problem` in the event `left-broken`
 IMAGE_NEED = "image:"  # a fault that needs an image lists this and the image's name in its `needs`
 
 
@@ -29,11 +30,12 @@ class Change(StrEnum):
 
 
 class Basis(StrEnum):
-    """Why the system must survive a change: for no known reason, since the schedule says so, or since its membership API agreed."""
+    """Why the system must survive a change: for no known reason, or by the word of the schedule, its membership API or an override."""
 
     NONE = "none"
     PROMISED = "promised"
     API = "api"
+    OVERRIDE = "override"
 
 
 class Replacement(NamedTuple):

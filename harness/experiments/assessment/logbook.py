@@ -30,6 +30,7 @@ class Logbook:
     results     by the folder of their part
     failed_run  the last run that ended without a verdict
     warned      the warnings that some run has printed
+    has_stopped  --stop-on-anomaly has ended the assessment
     """
 
     def __init__(self, folder: Path, record: AssessmentRecord, quiet: bool, stops_on_anomaly: bool) -> None:
@@ -37,7 +38,7 @@ class Logbook:
         self.results: dict[str, Results] = {}
         self.failed_run: RunEnd | None = None
         self.warned: set[str] = set()
-        self._has_stopped = False
+        self.has_stopped = False
         self._has_renewed = False
 
     def list_waiting(self) -> list[Part]:
@@ -73,13 +74,13 @@ class Logbook:
         for line in format_progress(results, part).splitlines():
             self.say(line)
         if self._stops_on_anomaly and results.valid is False:
-            self._has_stopped = True
+            self.has_stopped = True
             self.give_up(STOPPED_ON_ANOMALY)
 
     def restore(self, row: Part) -> None:
         """Let a row wait again, as it was before an attempt that does not count."""
         self.update(row)
-        if self._has_stopped:
+        if self.has_stopped:
             self.give_up(STOPPED_ON_ANOMALY)
 
     def set_aside(self, row: Part, attempt: Attempt, why: str) -> None:

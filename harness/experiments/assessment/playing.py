@@ -10,12 +10,13 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, summarize_error
-from splitbrain.harness.core.failures import FAILURES
 from splitbrain.harness.core.failures.layout import Layout
 from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.util.hangup import defer_hangup
 from splitbrain.harness.core.util.interrupts import defer_first_interrupt, interrupt_on_sigterm
 from splitbrain.harness.core.util.live_runs import mark_run_as_live
+from splitbrain.harness.experiments.assessment.change import adopt_changed_record, explain_failed_start, list_waiting_changes
 from splitbrain.harness.experiments.assessment.episodes import play_episodes
 from splitbrain.harness.experiments.assessment.logbook import Logbook
 from splitbrain.harness.experiments.assessment.order import choose_next_row
@@ -24,13 +25,14 @@ from splitbrain.harness.experiments.assessment.player import Attempt, Player
 from splitbrain.harness.experiments.assessment.room import ONE_AT_A_TIME, Room, RoomMeter
 from splitbrain.harness.experiments.assessment.services import Service
 from splitbrain.harness.experiments.assessment.stage import Stage, decide_when_healthy
-from splitbrain.harness.experiments.assessment.wishes import explain_unwanted
+from splitbrain.harness.experiments.assessment.wishes import explain_unwanted, list_failures, wants_changed_project
 from splitbrain.harness.experiments.single_run import ERROR_FILE, RunEnd
 from splitbrain.harness.report.assessment.folder import finish_folder, share_part_files
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.request import Request
+from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import AssessedService, AssessmentRecord, Part
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import Plan
@@ -46,42 +48,40 @@ class Assessment:
     def __init__(self, request: Request, stage: Stage, record: AssessmentRecord, quiet: bool) -> None:
         self._request, self._stage, self._record, self._quiet = request, stage, record, quiet
         self._admitted: dict[str, Decision] = {}  # by service: the decision that the user has agreed to
-        self._admit_services()
+        self._admit_services(record)
 
     def make_plan(self) -> Plan:
         """Return the plan that names the assessment."""
         return next(iter(self._admitted.values())).make_plan()
 
-    def _admit_services(self) -> None:
+    def _admit_services(self, record: AssessmentRecord) -> None:
         """List the rows. A service that cannot be tested does not keep the others from being assessed."""
-        errors = []
+        errors, self._admitted = [], {}
         for service in self._stage.services.values():
             try:
                 decision = decide_when_healthy(service)
             except SplitbrainError as error:
                 errors.append(error)
-                self._list_untestable_rows(service, error)
+                self._list_untestable_rows(record, service, error)
                 continue
-            self._record.services.append(service.describe())
-            self._record.parts += [list_row(self._request, service.name, failure, decision) for failure in FAILURES]
+            record.services.append(service.describe())
+            record.parts += [list_row(self._request, service.name, failure, decision) for failure in list_failures(self._request.plan)]
             obtain_consent(decision)
             self._admitted[service.name] = decision
         if not self._admitted:
             raise errors[0]
-        self._record.untested = self._stage.list_untested()
+        record.untested = self._stage.list_untested()
 
-    def _list_untestable_rows(self, service: Service, error: SplitbrainError) -> None:
+    def _list_untestable_rows(self, record: AssessmentRecord, service: Service, error: SplitbrainError) -> None:
         if service.system is None:
             raise error
         nodes = service.system.serving
-        self._record.services.append(AssessedService(service.name, service.system.title, nodes, service.cache))
+        record.services.append(AssessedService(service.name, service.system.title, nodes, service.cache))
         layout = Layout(nodes, primaries=1, fails_over=False, failover_s=0.0)  # it only chooses the rows' words
-        for failure in FAILURES:
+        for failure in list_failures(self._request.plan):
             says = failure.describe(layout)
             unwanted = explain_unwanted(self._request, failure)
-            self._record.parts.append(
-                Part(service.name, failure.name, says, not_played=unwanted or _summarize(error), is_missing=not unwanted)
-            )
+            record.parts.append(Part(service.name, failure.name, says, not_played=unwanted or _summarize(error), is_missing=not unwanted))
 
     def play(self) -> RunEnd:
         """Play the rows, and then the episodes if those are due. Ctrl-C gives a verdict on the rows so far."""
@@ -108,13 +108,38 @@ class Assessment:
             return self._finish(logbook)
 
     def _play_parts(self, logbook: Logbook) -> None:
-        risks = {name: decision.risk for name, decision in self._admitted.items()}
-        player = Player(self._stage, logbook.folder, risks, logbook.update, logbook.note_fresh_start)
+        if self._request.plan.apply and not self._rehearse_change(logbook):
+            return
+        player = self._make_player(logbook)
         if (room := self._play_until_room(player, logbook)).copies > 1:
-            self._play_side_by_side(player, logbook, risks, room)
+            self._play_side_by_side(player, logbook, self._list_risks(), room)
         while logbook.list_waiting():
             _play_next_row(player, logbook)
         play_episodes(self._request, [self._stage.services[name] for name in self._admitted], player, logbook)
+
+    def _list_risks(self) -> dict[str, str]:
+        return {name: decision.risk for name, decision in self._admitted.items()}
+
+    def _make_player(self, logbook: Logbook) -> Player:
+        return Player(self._stage, logbook.folder, self._list_risks(), logbook.update, logbook.note_fresh_start)
+
+    def _rehearse_change(self, logbook: Logbook) -> bool:
+        """Play each service's row `apply`, and turn to the changed project. Return False if nothing is to be played on that."""
+        player = self._make_player(logbook)
+        while rows := list_waiting_changes(logbook):
+            _play_row(player, logbook, rows[0])
+            if why := explain_failed_start(logbook):
+                logbook.give_up(why)
+                return False
+        if logbook.has_stopped or logbook.failed_run is not None or not wants_changed_project(self._request):
+            logbook.give_up(f"the run of {APPLY} ended without a verdict")  # in the other cases, no row is waiting
+            return False
+        self._stage.apply_change()
+        self._request, changed = self._stage.request, AssessmentRecord([], [])
+        self._admit_services(changed)
+        adopt_changed_record(self._record, changed)
+        logbook.store()
+        return True
 
     def _play_until_room(self, player: Player, logbook: Logbook) -> Room:
         """Play rows alone, until one shows that the machine has room for several. Return that room, or that for one if it never will."""
@@ -152,14 +177,19 @@ class Assessment:
 
             with isolate_failure("writing fix.yaml", str(folder)):
                 request = self._request
-                self._record.override = write_override(folder, request.plan, advised, request.other_options, logbook.results.values())
+                parts = [logbook.results[row.part] for row in _list_rows_after_change(logbook)]
+                self._record.override = write_override(folder, request.plan, advised, request.other_options, parts)
         results = finish_folder(folder, self._record, logbook.results)
         return RunEnd(folder, results, EXIT_INTERRUPTED if self._record.interrupted else results.exit_code)
 
 
 def _play_next_row(player: Player, logbook: Logbook) -> None:
     """Play one of the waiting rows in this process."""
-    attempt = Attempt.begin(choose_next_row(logbook.list_waiting()), logbook.warned)
+    _play_row(player, logbook, choose_next_row(logbook.list_waiting()))
+
+
+def _play_row(player: Player, logbook: Logbook, row: Part) -> None:
+    attempt = Attempt.begin(row, logbook.warned)
     try:
         player.play_row(attempt)
     finally:
@@ -171,10 +201,15 @@ def _summarize(error: SplitbrainError) -> str:
     return mask("; ".join(filter(None, [error.seen, error.way_out])))
 
 
+def _list_rows_after_change(logbook: Logbook) -> list[AssessedRow]:
+    """Return the rows that a further fix may rest on. That of `apply` has seen the old settings and volumes."""
+    return [row for row in logbook.list_judged_parts() if row.failure != APPLY]
+
+
 def _list_advised_parts(logbook: Logbook) -> list[Results]:
     """Return the results of the rows that fail or have a cure. The fixes of an accepted finding are left out."""
     advised = []
-    for row in logbook.list_judged_parts():
+    for row in _list_rows_after_change(logbook):
         own = logbook.results[row.part]
         if row.valid is False:
             advised.append(own)

@@ -58,9 +58,19 @@ class Stage:
         if not self.request.plan.compose_files:  # each run creates its own nodes
             return
         with hide_progress():
-            with contextlib.suppress(CopyDiscarded), self._resources.pop_all():
-                raise CopyDiscarded
+            self._discard_copy()
             self._open_copy()
+
+    def apply_change(self) -> None:
+        """From now on, use copies that start with the override of --apply. Raise SplitbrainError if the first does not start."""
+        self._discard_copy()
+        self.request = replace(self.request, plan=self.request.plan.after_change())
+        self._facts = self._resources.enter_context(open_system(self.request))
+        self.services = {service.name: service for service in list_services(self.request, self._facts)}
+
+    def _discard_copy(self) -> None:
+        with contextlib.suppress(CopyDiscarded), self._resources.pop_all():
+            raise CopyDiscarded
 
     def prepare_twins(self) -> None:
         """Let further copies start as quickly as if this one had been removed before them."""

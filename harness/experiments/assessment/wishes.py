@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import os
+import shlex
+
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.failures import list_failure_names
+from splitbrain.harness.core.failures import catalog, list_failure_names
 from splitbrain.harness.core.failures.declaration import Failure
+from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.run.preparation.decision import implies_default_faults
 from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.request import Request
+from splitbrain.harness.store.plan import Plan
 
 ASSESS_OPTION = f"--nemesis {defaults.ASSESS}"
 LEFT_OUT = "left out by --nemesis"
@@ -21,12 +26,14 @@ def check_wishes(request: Request) -> None:
     if not may_assess(request):
         refuse_row_options(request)
     _check_jobs(request)
+    if APPLY in plan.selected_failures and not plan.apply:
+        raise UsageError(f"the row {APPLY} needs an override", way_out="add --apply FILE")
     if defaults.ASSESS not in plan.nemesis:
         return
     if others := [name for name in plan.nemesis if name not in (defaults.ASSESS, *defaults.NEMESIS_NAMES, *plan.selected_failures)]:
         hint = f"make two runs, or select among its failures: {', '.join(list_failure_names())}"
         raise UsageError(f"an assessment plays each failure alone, so {others[0]} cannot be added", way_out=hint)
-    if set(list_failure_names()).issubset(plan.excluded_faults):
+    if all(failure.name in plan.excluded_faults for failure in list_failures(plan)):
         raise UsageError("--nemesis leaves out every failure of the assessment", way_out="--nemesis default plays only the episodes")
     if "time_limit" in request.explicit:
         raise UsageError("an assessment has no time limit, since each of its rows must finish", way_out="leave out --time-limit")
@@ -46,10 +53,13 @@ def _check_jobs(request: Request) -> None:
 
 
 def refuse_row_options(request: Request) -> None:
-    """Raise UsageError if a run that is no assessment has --accept, or several --jobs."""
+    """Raise UsageError if a run that is no assessment has --accept, --apply, or several --jobs."""
     hint = f"leave it out, or use {ASSESS_OPTION} without --schedule and --time-limit"
     if "accept" in request.explicit:
         raise UsageError("--accept applies only to an assessment and to recorded requests", way_out=hint)
+    if request.plan.apply and request.plan.failure != APPLY:  # that is the replay of its row
+        files = shlex.join(word for file in request.plan.after_change().compose_files for word in ("-f", os.path.relpath(file)))
+        raise UsageError("--apply needs an assessment", way_out=f"use {ASSESS_OPTION}; or test only the changed project: {files}")
     if request.jobs not in (None, 1):
         raise UsageError("--jobs applies only to the rows of an assessment", way_out=hint)
 
@@ -79,11 +89,24 @@ def insists_on_episodes(request: Request) -> bool:
     return not omits_failure and not set(plan.nemesis).isdisjoint(defaults.NEMESIS_NAMES)
 
 
+def list_failures(plan: Plan) -> list[Failure]:
+    """Return the failures that the assessment accounts for. Without an override, there is nothing to say about `apply`."""
+    return [failure for failure in catalog.FAILURES if failure.name != APPLY or plan.apply]
+
+
+def wants_changed_project(request: Request) -> bool:
+    """Return whether anything is to be played after the row `apply`."""
+    others = [failure for failure in list_failures(request.plan) if failure.name != APPLY]
+    return wants_episodes(request) or not all(explain_unwanted(request, failure) for failure in others)
+
+
 def explain_unwanted(request: Request, failure: Failure) -> str:
     """Return why the user's options leave a failure out, or ""."""
     plan = request.plan
     if failure.name in plan.excluded_faults:
         return LEFT_OUT
+    if failure.name == APPLY:  # --apply has asked for it
+        return ""
     if plan.selected_failures:
         return "" if failure.name in plan.selected_failures else LEFT_OUT
     return NOT_NAMED if failure.must_be_named and plan.is_borrowed else ""

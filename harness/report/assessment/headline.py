@@ -9,6 +9,7 @@ from splitbrain.harness.check.assessment import lacks_only_time
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.fault_costs import LOSS_OCCASION
+from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, STEP_FAILED
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.restarts import STAYS_DOWN
 from splitbrain.harness.core.util.formatting import escape_line, format_count
@@ -36,6 +37,8 @@ HARMS = {
     NOT_RECOVERED: "does not recover",
     STAYS_DOWN: "has a service that stays down",
     NO_FAILOVER: "does not fail over",
+    STEP_FAILED: "fails at a step of the override",
+    LOGIN_REMOVED: "loses its password",
     "duplicate-element": "stores writes twice",
     "stale-read": "returns stale data",
     "G1a": "shows writes that it then rolls back",

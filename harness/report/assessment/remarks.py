@@ -19,6 +19,7 @@ from splitbrain.harness.core.fix_steps import STEPS_LABEL, format_steps
 from splitbrain.harness.core.fixes import Override
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.protocols.points import PLACES
+from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.assessment.findings import COST_LABEL, UNKNOWN_COST, locate_action
 from splitbrain.harness.report.assessment.rows import (
@@ -56,6 +57,7 @@ def describe_undecided(results: Results) -> Iterator[Part]:
 def describe_scope(results: Results) -> Iterator[Part]:
     """Yield what qualifies the table's rows, and what they leave out."""
     assessed = get_assessed(results)
+    yield "change", _describe_changes(results)
     yield REST_LABEL, _collect(results, _describe_remarks)
     yield "accepted", _collect(results, _describe_accepted)
     yield "allowed loss", _collect(results, _describe_unpromised)
@@ -170,6 +172,19 @@ def _label_by_part(results: Results, sentences: Iterable[str]) -> list[str]:
         if not sources:  # it is about the time between two parts, so it can name only containers
             labelled.append(reduce(_name_by_service, results.parts.values(), sentence))
     return list(dict.fromkeys(labelled))
+
+
+def _describe_changes(results: Results) -> list[str]:
+    """Say what the override of --apply has replaced. The row of each service has applied the same one."""
+    sentences = []
+    for own in results.parts.values():
+        if change := own.tested.get("applied"):
+            deeds = [f"recreated {', '.join(change.get('recreated', ())) or 'no container'}"]
+            if added := change.get("added"):
+                deeds.append(f"added {', '.join(added)}")
+            steps = f", in {format_count(change['steps'], 'step')} of its own" if change.get("steps") else ""
+            sentences.append(f"{change['file']} {' and '.join(deeds)}{steps}")
+    return list(dict.fromkeys(sentences))
 
 
 def _describe_doubts(row: AssessedRow, own: Results) -> list[str]:

@@ -15,8 +15,10 @@ from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED, TWO_PRIM
 from splitbrain.harness.check.explanations.row_anomalies import DEPOSED_READS, REJOIN
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES
 from splitbrain.harness.check.remedies import addresses, repairs, restart_policies, retention, volumes
+from splitbrain.harness.check.restarts import applied_change
 from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED
 from splitbrain.harness.core.fixes import Fix
+from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, STEP_FAILED
 from splitbrain.harness.core.protocols.failover_managers import NO_COORDINATOR, NO_FAILOVER
 from splitbrain.harness.core.restarts import STAYS_DOWN
 from splitbrain.harness.report.assessment.losses import format_share, format_span, has_lost_all_before
@@ -50,7 +52,8 @@ class Harm(IntEnum):
 
 HARM_BY_TYPE = {
     STALE_READ: Harm.WRONG_ANSWERS,
-    **dict.fromkeys((NOT_RECOVERED, CRASH, TWO_PRIMARIES, REPLICAS_DIFFER), Harm.BROKEN_NODE),
+    LOGIN_REMOVED: Harm.WRONG_ANSWERS,
+    **dict.fromkeys((NOT_RECOVERED, CRASH, TWO_PRIMARIES, REPLICAS_DIFFER, STEP_FAILED), Harm.BROKEN_NODE),
     STAYS_DOWN: Harm.LEFT_DOWN,
     **dict.fromkeys((NO_FAILOVER, "latency-too-high", *OUTAGE_TYPES), Harm.OUTAGE),
 }
@@ -60,6 +63,9 @@ HARM_BY_MECHANISM: dict[str, Harm] = {
     **dict.fromkeys(READ_RULES, Harm.WRONG_ANSWERS),
     **dict.fromkeys(REPAIR_MECHANISMS, Harm.BROKEN_NODE),
     restart_policies.MECHANISM: Harm.LEFT_DOWN,
+    applied_change.ERASURE: Harm.LOSS,
+    applied_change.FAILED_START: Harm.BROKEN_NODE,
+    LOGIN_REMOVED: Harm.WRONG_ANSWERS,
     **dict.fromkeys((NO_FAILOVER, NO_COORDINATOR), Harm.OUTAGE),
 }
 NO_HARM_YET = "no write was lost this time, but some can be"

@@ -25,6 +25,7 @@ from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.progress.early_end import EarlyEnd
 from splitbrain.harness.run.progress.live import LiveView
+from splitbrain.harness.run.recovery.changed_system import ChangedSystem
 from splitbrain.harness.run.recovery.client_recovery import ClientRecovery, OpenOnly, probe_route
 from splitbrain.harness.run.recovery.final_phase import FinalPhase
 from splitbrain.harness.run.recovery.heal_worker import Recover
@@ -156,4 +157,6 @@ def _set_up_after_recreation(inputs: LoadInputs, loaded: Running, clients: Clien
         await second_set_up.run()
 
     recreator.after_up = after_up
+    if (applier := inputs.running.cluster.applier) is not None:
+        applier.follower = ChangedSystem(inputs.setup.plan, inputs.running, inputs.events, second_set_up, clients.forget_sessions)
     inputs.events.listeners.append(second_set_up.on_event)

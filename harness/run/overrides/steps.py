@@ -8,14 +8,13 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.clusters.attached.data_folders import is_within
-from splitbrain.harness.core.fix_steps import Step
+from splitbrain.harness.core.fix_steps import REDIS_PASSWORD, Step
 from splitbrain.harness.core.fixes import Change
 from splitbrain.harness.run.overrides import kafka
 from splitbrain.harness.run.overrides.erasure import Loss
 from splitbrain.harness.run.overrides.services import Service
 
 APPEND_ONLY = "appendonly=yes"
-REDIS_PASSWORD = "REDISCLI_AUTH"  # valkey-cli reads it too
 AWAIT_REWRITE = (
     'while {info} | grep -Eq "^aof_rewrite_(in_progress|scheduled):1"; do sleep 1; done; '
     '{info} | grep -Ec "^aof_(enabled:1|last_bgrewrite_status:ok)" | grep -qx 2 || {{ echo "the file was not written"; exit 1; }}'

@@ -27,12 +27,18 @@ from splitbrain.harness.store.results import Results
 
 
 def write_override(
-    folder: Path, plan: Plan, parts: Sequence[Results], other_options: Sequence[str] = (), all_parts: Iterable[Results] = ()
+    folder: Path,
+    plan: Plan,
+    parts: Sequence[Results],
+    other_options: Sequence[str] = (),
+    all_parts: Iterable[Results] = (),
+    is_assessment: bool = False,
 ) -> Override:
     """Write the override for the fixes and cures of `parts` into the folder. `plan` and `other_options` are those of the user's request.
 
     `all_parts` tell where the services keep their data, since a restart policy also recreates those that have passed.
     """
+    plan = plan.after_change()  # the fixes are for the project that the rows have seen
     storage = Storage(map(_read_last_events, dict.fromkeys(part.path for part in (*all_parts, *parts))))
     override = Override()
     copy_plan, project, draft = plan, None, None
@@ -58,8 +64,9 @@ def write_override(
     if project is not None and draft is not None:
         override = _store(folder, project, draft, override)
     if project is not None and override.file:
-        files = [*copy_plan.compose_files, os.path.abspath(folder / override.file)]
-        plan = msgspec.structs.replace(copy_plan, compose_files=files, profile=list(project.source.profiles))
+        plan = msgspec.structs.replace(copy_plan, apply=os.path.abspath(folder / override.file), profile=list(project.source.profiles))
+        if not is_assessment:  # only that has the row `apply`
+            plan = plan.after_change()
     override.costs = {fix.action: fix.cost for fix, _ in fixes if fix.cost}
     if override.file or client_options:
         override.command = format_command(plan, client_options, other_options)

@@ -39,6 +39,22 @@ def settle_project_files(plan: Plan, command: str = "run") -> None:
             problem = f"the Compose file {os.path.relpath(file)} does not exist"
             raise UsageError(problem, NOT_STARTED, hint or "give its path, or the name of a running project: --compose PROJECT")
     plan.compose_files, plan.env_file = list(source.files), list(source.env_files)
+    if plan.apply:
+        plan.apply = _locate_override(plan)
+
+
+def _locate_override(plan: Plan) -> str:
+    """Return the path of --apply without links to folders, since store/latest is about to lead to the new run."""
+    shown = os.path.relpath(plan.apply)
+    if not os.path.isfile(plan.apply):
+        raise UsageError(f"--apply {shown} is not a file", NOT_STARTED, "give the path of a Compose override, such as a run's fix.yaml")
+    others = [file for file in plan.compose_files if not os.path.samefile(file, plan.apply)]
+    if others != plan.compose_files:
+        files = shlex.join(word for file in others for word in ("-f", os.path.relpath(file)))
+        hint = f"name the project without it: {files}" if others else "put only the changed settings into a second file, and apply that"
+        raise UsageError(f"{shown} is already a part of the project, so it cannot be applied", NOT_STARTED, hint)
+    folder, name = os.path.split(plan.apply)
+    return os.path.join(os.path.realpath(folder), name)
 
 
 def _check_context(plan: Plan) -> None:

@@ -24,8 +24,8 @@ from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
 
 MAX_START_S = 30.0
-REPEATED = "`down` and `up` also erased what the set-up command had made, so Splitbrain ran that command again"
-NOT_REPEATED = "the set-up command was not run again after `down` and `up`, since some data had survived"
+REPEATED = "{occasion} also erased what the set-up command had made, so Splitbrain ran that command again"
+NOT_REPEATED = "the set-up command was not run again after {occasion}, since some data had survived"
 
 
 class SecondSetUp:
@@ -40,18 +40,26 @@ class SecondSetUp:
         self._plan, self._system, self._loaded = plan, system, loaded
         self._events, self._folder, self._open_client = events, folder, open_client
         self._was_withheld = False
+        self._occasion = "`down` and `up`"
 
     async def run(self) -> None:
         """Set the system up if it needs that, and wait for its start."""
         erasure = read_erasure(self._events.seen)
-        if erasure is None:
-            return
-        if erasure.is_total:
-            await self._try_set_up(is_throwaway=erasure.is_throwaway)
+        if erasure is not None:
+            await self._restore(erasure.is_total, erasure.has_hit_holders, erasure.is_throwaway)
+
+    async def restore(self, occasion: str, is_total: bool) -> None:
+        """Do the same after something else has emptied some nodes, or all."""
+        self._occasion = occasion
+        await self._restore(is_total, has_hit_holders=True, is_throwaway=False)
+
+    async def _restore(self, is_total: bool, has_hit_holders: bool, is_throwaway: bool) -> None:
+        if is_total:
+            await self._try_set_up(is_throwaway)
         else:
             self._was_withheld = bool(self._plan.set_up)
         await self._await_first_start()
-        if self._plan.via and erasure.has_hit_holders:
+        if self._plan.via and has_hit_holders:
             deadline = start_ready_timeout(self._system.target)
             while deadline.left() and await self._open_client():
                 await asyncio.sleep(RETRY_INTERVAL_S)
@@ -66,13 +74,13 @@ class SecondSetUp:
         """Warn once if a node may stay broken for want of the set-up command."""
         if event["event"] == "not-recovered" and self._was_withheld:
             self._was_withheld = False
-            self._events.emit("warning", {"says": NOT_REPEATED})
+            self._events.emit("warning", {"says": NOT_REPEATED.format(occasion=self._occasion)})
 
     async def _try_set_up(self, is_throwaway: bool) -> None:
         try:
             if self._plan.set_up:
                 await self._repeat_command()
-                self._events.emit("warning", {"says": REPEATED})
+                self._events.emit("warning", {"says": REPEATED.format(occasion=self._occasion)})
             await self._repeat_hook(self._system)
             if self._loaded is not self._system:
                 await self._repeat_hook(self._loaded)

@@ -66,7 +66,7 @@ def test_a_system_with_data_gets_neither_and_is_told_so_only_if_it_stays_broken(
     steps, events = bring_up(KEPT, ERASED)
     assert (steps, list_kinds(events)) == ([], [])
     events.emit("not-recovered", {"node": "db1"})
-    assert events.seen[-1]["says"] == second_set_up.NOT_REPEATED
+    assert events.seen[-1]["says"] == second_set_up.NOT_REPEATED.format(occasion="`down` and `up`")
 
 
 @pytest.mark.parametrize(("storage", "kind"), [(THROWAWAY, RECREATION_DOUBT), (ERASED, "warning")])

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
@@ -52,16 +52,20 @@ def list_binds(model: Model) -> list[Bind]:
 
 
 class BindMounts:
-    """The bind mounts of a project, and the facts about their sources."""
+    """The bind mounts of a project, and the facts about their sources.
 
-    def __init__(self, model: Model, survey: Survey) -> None:
+    `related` are those that the same copy has before or after an override. Both forms then lead to the same private copies.
+    """
+
+    def __init__(self, model: Model, survey: Survey, related: Sequence[Bind] = ()) -> None:
         self._services: Model = model["services"]
         self._binds = list_binds(model)
+        self._related = [bind._replace(mount=dict(bind.mount)) for bind in related]  # `make_private` rewrites them
         self._uses = [(bind.service, "volumes", bind.path) for bind in self._binds] + list(_list_mounted_files(model))
-        paths = {path for _, _, path in self._uses}
+        paths = {path for _, _, path in self._uses} | {bind.path for bind in related}
         self._facts = {path: PathFacts(FILE, problem) for path in paths if (problem := _judge_name(path))}
         paths -= set(self._facts)
-        writable = paths & {bind.path for bind in self._binds if not bind.mount.get("read_only")}
+        writable = paths & {bind.path for bind in (*self._binds, *related) if not bind.mount.get("read_only")}
         self._roots = sorted({_find_root(path, writable) for path in writable})
         if paths:
             self._facts |= survey({path: bool(_find_root(path, writable)) for path in sorted(paths)})
@@ -98,6 +102,9 @@ class BindMounts:
             else:
                 for cover in self._cover_roots(blueprint.model, bind):
                     groups[cover.path].append(cover)
+        for bind in self._related:
+            if root := _find_root(bind.path, self._roots):
+                groups[root].append(bind)
         for index, (root, binds) in enumerate(groups.items()):
             if self._facts[root].kind == FILE or any(bind.path != root for bind in binds):
                 self._stage(blueprint, root, binds)

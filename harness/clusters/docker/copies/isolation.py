@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Collection, Iterator, Sequence
 
-from splitbrain.harness.clusters.docker.copies.binds import BindMounts, Survey
+from splitbrain.harness.clusters.docker.copies.binds import Bind, BindMounts, Survey
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model, Obstacle
 from splitbrain.harness.clusters.docker.copies.host_files import survey_paths
 from splitbrain.harness.clusters.docker.copies.images import list_original_tags
@@ -43,11 +43,12 @@ def isolate_model(
     survey: Survey = survey_paths,
     original: OriginalSurvey = NEVER_STARTED,
     required: Collection[str] = ALL_SERVICES,
+    related_binds: Sequence[Bind] = (),
 ) -> Blueprint:
     """Return the blueprint of a private copy. Raise UsageError for what cannot be made private.
 
     `survey` examines the sources of bind mounts; by default on this machine. A service that cannot be made private is left out, unless
-    it is a data service or matches a pattern in `required`.
+    it is a data service or matches a pattern in `required`. `BindMounts` explains `related_binds`.
     """
     model = json.loads(json.dumps(model))  # YAML's anchors may have made several services share one object
     project, separator, notes = model.pop("name"), model.pop(SEPARATOR, "-"), model.pop(NOTES, [])
@@ -56,7 +57,7 @@ def isolate_model(
     names = tuple(dict.fromkeys([*_list_original_names(project, model), *original.objects]))
     blueprint = Blueprint(copy_id, model, names, notes=[*notes, *original.notes], original_projects=projects, original_ports=original.ports)
     _refer_to_services(projects, model["services"], original.namesakes)
-    binds = _admit_services(blueprint, source, survey, required)
+    binds = _admit_services(blueprint, source, survey, required, related_binds)
     blueprint.original_tags = list_original_tags(model["services"], projects)
     _merge_namesakes(model)
     _isolate_volumes(blueprint)
@@ -107,12 +108,14 @@ def _refer_to_services(projects: Sequence[str], services: Model, namesakes: Sequ
                     settings.setdefault("aliases", []).append(alias or container)
 
 
-def _admit_services(blueprint: Blueprint, source: CopySource, survey: Survey, required: Collection[str]) -> BindMounts:
+def _admit_services(
+    blueprint: Blueprint, source: CopySource, survey: Survey, required: Collection[str], related: Sequence[Bind]
+) -> BindMounts:
     """Leave out services until all others can be made private, and return their bind mounts. Raise UsageError if a needed one cannot."""
     omissions = Omissions(blueprint, required)
     omissions.leave_out_named(source.without)
     while True:  # a folder that only an omitted service could write to is no longer copied but shared, so it is examined again
-        binds = BindMounts(blueprint.model, survey)
+        binds = BindMounts(blueprint.model, survey, related)
         obstacles = [*_find_obstacles(blueprint.model), *binds.find_obstacles()]
         obstacles += [each for each in binds.find_lost_code(source) if omissions.can_leave_out(each.service)]
         if not obstacles:

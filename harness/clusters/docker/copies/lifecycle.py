@@ -20,8 +20,9 @@ from docker.errors import APIError
 
 from splitbrain.harness.clusters.docker.attach import PROJECT
 from splitbrain.harness.clusters.docker.copies.advertised import list_advertised
-from splitbrain.harness.clusters.docker.copies.binds import list_binds
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
+from splitbrain.harness.clusters.docker.copies.binds import Bind, list_binds
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
+from splitbrain.harness.clusters.docker.copies.change_preparation import DesignedChange, design_change, prepare_change
 from splitbrain.harness.clusters.docker.copies.disks import provide_disks, shorten_anonymous_volumes
 from splitbrain.harness.clusters.docker.copies.evidence import register_copy_secrets, store_logs_on_failure
 from splitbrain.harness.clusters.docker.copies.filling import fill_private_copies, survey_engine_host
@@ -83,18 +84,23 @@ _open_waits: dict[CopySource, ReadinessWait] = {}  # of the copy that is up
 def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SETTINGS) -> Iterator[Copy]:
     """Start a copy, yield it once it is ready, and remove it afterwards. Raise UsageError or SetupError if it cannot be started."""
     compose = Compose()
-    blueprint = _design_copy(compose, source, settings, say)
+    blueprint, change = _design_copy(compose, source, settings, say)
     with interrupt_on_sigterm(), contextlib.closing(Engine()) as engine, contextlib.ExitStack() as removal:
         ensure_images(engine, None, settings.offline, say)
         has_started = threading.Event()
         removal.callback(lambda: _remove_copy(engine, blueprint, say, is_announced=has_started.is_set()))
         with engine.translate_errors("preparing the copy"):
-            check_subnets_are_free(engine, blueprint.model)
-            check_host_is_outside(engine, blueprint)
+            forms = [blueprint] if change is None else [blueprint, change.blueprint]
+            for form in forms:
+                check_subnets_are_free(engine, form.model)
+                check_host_is_outside(engine, form)
             folder = mark_copy(engine, blueprint.id, source.files[0])
             removal.callback(shutil.rmtree, folder, ignore_errors=True)
-            _provide_images(ImageSupply(engine, compose, folder, say, blueprint.data_services), blueprint, settings)
+            for form in forms:
+                _provide_images(ImageSupply(engine, compose, folder, say, form.data_services), form, settings)
             copy = _prepare_copy(engine, blueprint, folder, settings.disks, compose.is_legacy)
+            if change is not None:
+                copy = prepare_change(engine, copy, blueprint, change, compose.is_legacy)
         if settings.keep:
             removal.enter_context(_keep_copy(removal.pop_all(), say, _describe_kept(compose, copy)))
         if settings.store is not None:
@@ -112,7 +118,7 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         removal.callback(remember_workers, source)
         for note in notes:
             say(f"note: {note}")
-        yield msgspec.structs.replace(copy, notes=(*copy.notes, *notes), jobs=jobs)
+        yield msgspec.structs.replace(copy, notes=(*copy.notes, *notes), jobs=jobs, workers=(*_workers[source], *readiness.notes))
 
 
 def remember_workers(source: CopySource) -> None:
@@ -123,8 +129,8 @@ def remember_workers(source: CopySource) -> None:
         _workers[source] |= readiness.list_workers()
 
 
-def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, say: Say) -> Blueprint:
-    """Decide what the copy consists of, or refuse it. This leaves nothing on the Engine."""
+def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, say: Say) -> tuple[Blueprint, DesignedChange | None]:
+    """Decide what the copy and its pending change consist of, or refuse them. This leaves nothing on the Engine."""
     copy_id = secrets.token_hex(3)
 
     def survey(paths: Mapping[str, bool]) -> dict[str, PathFacts]:
@@ -136,8 +142,13 @@ def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, s
     register_file_secrets(model, source.set_up)
     with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for the original"):
         found = survey_original(engine, model, source)
-    blueprint = isolate_model(model, source, copy_id, survey, found, settings.required)
-    blueprint.advertised = list_advertised(model, source.set_up)
+
+    def isolate(form: Model, related: Sequence[Bind] = ()) -> Blueprint:
+        isolated = isolate_model(form, source, copy_id, survey, found, settings.required, related)
+        isolated.advertised = list_advertised(form, source.set_up)
+        return isolated
+
+    blueprint, change = design_change(compose, source, model, isolate) if source.change else (isolate(model), None)
     project, *objects = blueprint.original
     original = Original(
         project,
@@ -151,7 +162,7 @@ def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, s
         others=found.others,
     )
     refuse_commands_on_original([source.set_up, *settings.commands], original)
-    return blueprint
+    return blueprint, change
 
 
 def _provide_images(supply: ImageSupply, blueprint: Blueprint, settings: CopySettings) -> None:

@@ -6,11 +6,11 @@ import asyncio
 import threading
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TypeVar
 
 import msgspec
 
 from splitbrain.harness.clusters.docker.copies.down_up import CopyProject
+from splitbrain.harness.clusters.docker.copies.limited_calls import LimitedCalls
 from splitbrain.harness.clusters.docker.copies.waiting import ReadinessWait
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
@@ -20,11 +20,9 @@ from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, UndoEvidence
 from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, RECREATION_DOUBT, RECREATION_EFFECT, STEP_LIMIT_S
-from splitbrain.harness.core.util.deadlines import Deadline
 
-T = TypeVar("T")
 RECREATION = Mechanism(RECREATION_EFFECT, "Compose stops and starts all containers, which are replaced in between")
-MIN_UP_LIMIT_S, POLL_INTERVAL_S = 120.0, 0.2
+MIN_UP_LIMIT_S = 120.0
 JOB_PATIENCE, JOB_MARGIN_S = 2, 5.0  # the wait for a job, from its first time: one may retry for ever what can be done only once
 GAVE_UP = "`up` gave up on a health check, so Splitbrain waited longer, and then started the remaining services"
 
@@ -38,6 +36,7 @@ class CopyRecreator:
         self._engine, self._copy, self._cluster, self._containers, self._leave_down = engine, copy, cluster, containers, leave_down
         self._project = CopyProject(engine, copy, cluster.spec.owner_pid)
         self._emit = cluster.spec.emit
+        self._calls = LimitedCalls(engine, lambda: cluster.is_hurried)
         self._lock = asyncio.Lock()  # the final heal may begin during the `down`
         self._is_removed = False
         self._jobs_s = 0.0
@@ -51,15 +50,15 @@ class CopyRecreator:
     async def take_down(self, token: str) -> Evidence:
         """Stop and remove all containers."""
         async with self._lock:
-            storage = await self._call("inspecting the copy", self._project.describe_storage)
-            self._jobs_s = await self._call("inspecting the copy", self._project.measure_jobs_s)
+            storage = await self._calls.call("inspecting the copy", self._project.describe_storage)
+            self._jobs_s = await self._calls.call("inspecting the copy", self._project.measure_jobs_s)
             # A server may exit until what it needs has started. To try again is the job of its policy.
             retrying = [node.name for node in self._cluster.nodes if storage.services[node.role].has_restart_policy]
             self._cluster.plane.owe(token, self._bring_up, leaving=retrying)
             self._is_removed = False
             try:
-                await self._call_with_limit("stopping the copy", self._stop, STEP_LIMIT_S)
-                await self._call("removing the copy's containers", self._project.remove)
+                await self._calls.call_with_limit("stopping the copy", self._stop, STEP_LIMIT_S)
+                await self._calls.call("removing the copy's containers", self._project.remove)
             except SplitbrainError as error:
                 self._emit(RECREATION_DOUBT, {"says": error.seen})
                 raise
@@ -84,9 +83,9 @@ class CopyRecreator:
         async with self._lock:
             if not self._cluster.is_hurried:
                 await self._start()
-            await self._call("following the new containers", self._containers.events.catch_up)
+            await self._calls.call("following the new containers", self._containers.events.catch_up)
             await self._finish_start()
-            running = await self._call("inspecting the copy", self._project.list_running)
+            running = await self._calls.call("inspecting the copy", self._project.list_running)
             for node in self._cluster.nodes:
                 if node.label in running or node.name in self._cluster.finished:
                     continue
@@ -99,7 +98,7 @@ class CopyRecreator:
     async def _start(self) -> None:
         notices: list[str] = []
         limit_s = min(max(MIN_UP_LIMIT_S, float(self._cluster.options["ready_timeout"])), STEP_LIMIT_S)
-        problem = await self._call_with_limit("starting the copy", partial(self._project.start, notices.append), limit_s)
+        problem = await self._calls.call_with_limit("starting the copy", partial(self._project.start, notices.append), limit_s)
         if self._cluster.is_hurried:
             self._emit(RECREATION_DOUBT, {"says": "the run was interrupted during `up`"})
         elif problem:
@@ -111,7 +110,7 @@ class CopyRecreator:
 
     async def _await_jobs(self) -> None:
         limit_s = min(JOB_PATIENCE * self._jobs_s + JOB_MARGIN_S, MIN_UP_LIMIT_S)
-        if running := await self._call_with_limit("waiting for the copy's jobs", self._project.await_jobs, limit_s):
+        if running := await self._calls.call_with_limit("waiting for the copy's jobs", self._project.await_jobs, limit_s):
             says = f"`up` after `down` started {format_name_list(running)} again, which did not finish in twice its first time"
             self._emit("warning", {"says": says})
 
@@ -119,20 +118,8 @@ class CopyRecreator:
         """Await `after_up`, but not beyond the limit or an interruption."""
         if self.after_up is None or self._cluster.is_hurried:
             return
-        task = asyncio.ensure_future(self.after_up())
-        try:
-            await self._wait_for(task, STEP_LIMIT_S)
-            if task.done():
-                task.result()
-            else:
-                self._emit(RECREATION_DOUBT, {"says": "the set-up after `up` did not finish"})
-        finally:
-            task.cancel()
-
-    async def _wait_for(self, task: asyncio.Future[T], limit_s: float) -> None:
-        deadline = Deadline(limit_s)
-        while not task.done() and deadline.left() and not self._cluster.is_hurried:
-            await asyncio.wait([task], timeout=POLL_INTERVAL_S)
+        if not await self._calls.await_with_limit(self.after_up(), STEP_LIMIT_S):
+            self._emit(RECREATION_DOUBT, {"says": "the set-up after `up` did not finish"})
 
     async def _report_failed_start(self, problem: str) -> None:
         """Hold a failure of `up` against the project only if one of its services has failed. Otherwise it may be the Engine's."""
@@ -145,22 +132,7 @@ class CopyRecreator:
                 return error.seen
             return ""
 
-        if failure := await self._call("inspecting the copy", explain_failure):
+        if failure := await self._calls.call("inspecting the copy", explain_failure):
             self._emit("warning", {"says": f"`up` failed after `down`: {failure}"})
         else:
             self._emit(RECREATION_DOUBT, {"says": f"`up` failed, although no service did: {problem}"})
-
-    async def _call(self, doing: str, step: Callable[[], T]) -> T:
-        with self._engine.translate_errors(doing):
-            return await asyncio.to_thread(step)
-
-    async def _call_with_limit(self, doing: str, step: Callable[[threading.Event], T], limit_s: float) -> T:
-        """Call a step that can be cancelled. It is ended at the limit or an interruption, and never outlives this call."""
-        cancel = threading.Event()
-        task = asyncio.ensure_future(self._call(doing, partial(step, cancel)))
-        try:
-            await self._wait_for(task, limit_s)
-        finally:
-            cancel.set()
-            await asyncio.wait([task])
-        return task.result()

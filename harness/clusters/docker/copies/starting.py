@@ -27,9 +27,9 @@ POLL_INTERVAL_S = 0.5
 States = Mapping[str, Sequence[Mapping[str, Any]]]  # service -> the `State` of each of its containers that has been started
 
 
-def start_services(engine: Engine, compose: Compose, copy: Copy, say: Say, stop: threading.Event) -> Completed:
+def start_services(engine: Engine, compose: Compose, copy: Copy, say: Say, stop: threading.Event, options: Sequence[str] = ()) -> Completed:
     """Start all services, and return the result of Compose's last command. There is no time limit: the caller sets `stop`."""
-    up = [f"--file={copy.file}", "up", "--detach"]  # without --file, Compose would read the .env of the current folder
+    up = [f"--file={copy.file}", "up", "--detach", *options]  # without --file, Compose would read the current folder's .env
     completed = compose.run(up, copy.environment, stop)
     if not completed.code or GAVE_UP not in completed.stderr:
         return completed

@@ -15,7 +15,7 @@ import contextlib
 import re
 import time
 from collections.abc import Callable, Collection, Mapping
-from typing import Any, NoReturn
+from typing import Any, NamedTuple, NoReturn
 
 from docker.errors import NotFound
 
@@ -54,11 +54,26 @@ RESTARTING = "is restarting"
 Inspection = Mapping[str, Any]
 
 
+class FailedService(NamedTuple):
+    """A container, by its id, that will not become ready. `says` continues a sentence that begins with its service."""
+
+    container: str
+    service: str
+    says: str
+    is_running: bool
+
+
+class ServiceFailure(SetupError):
+    """A service of a copy has failed."""
+
+    service: FailedService
+
+
 class ReadinessWait:
     """The wait for one project. `limit_s` is the user's time limit, if any. `notes` has what was not waited for to its end.
 
     `workers` are the services that `list_workers` has returned for an earlier copy. No hint suggests leaving out one of the
-    `data_services`.
+    `data_services`. `is_ignored` selects containers by their ids.
     """
 
     def __init__(
@@ -69,8 +84,9 @@ class ReadinessWait:
         limit_s: float | None = None,
         workers: Collection[str] = (),
         data_services: Collection[str] = (),
+        is_ignored: Callable[[str], bool] = lambda _: False,
     ) -> None:
-        self._workers, self._data_services = workers, data_services
+        self._workers, self._data_services, self._is_ignored = workers, data_services, is_ignored
         self._engine, self._project, self._say, self._limit_s = engine, project, say, limit_s
         self._listening: set[tuple[str, str]] = set()  # this and the next have results of `_identify_start`
         self._prepared: set[tuple[str, str]] = set()
@@ -135,6 +151,8 @@ class ReadinessWait:
         started = [container for container in listed if container["State"] != "created" and not is_placeholder(container)]
         inspections = []
         for container in started:
+            if self._is_ignored(container["Id"]):
+                continue
             with contextlib.suppress(NotFound):  # Compose has just replaced it
                 inspections.append(self._engine.api.inspect_container(container["Id"]))
         return sorted(inspections, key=_get_service)
@@ -268,20 +286,27 @@ class ReadinessWait:
         container, why = waiting[0]
         self._fail(container, f"{why} after {limit_s:g} s")
 
-    def _fail(self, container: Inspection, problem: str, how_to_wait: str = LONGER_TIMEOUT) -> NoReturn:
+    def describe_failure(self, container: Inspection, problem: str) -> FailedService:
+        """Return a container's problem, with what its health check and its logs say."""
         quotes = quote_logs(self._engine, container)  # first, since it finds the secrets that the health check may print
-        service = _get_service(container)
-        parts = [f"the copy's service {service} {problem}"]
+        parts = [problem]
         checks = (container["State"].get("Health") or {}).get("Log")
         if checks and container["State"]["Running"] and (output := strip_colours(mask_output(checks[-1]["Output"])).strip()):
             parts.append(f'its health check says: "{output.splitlines()[-1][:200]}"')
-        parts += quotes
+        is_running = container["State"]["Status"] == "running" and container["RestartCount"] < LOOP_RESTARTS
+        return FailedService(container["Id"], _get_service(container), "; ".join([*parts, *quotes]), is_running)
+
+    def _fail(self, container: Inspection, problem: str, how_to_wait: str = LONGER_TIMEOUT) -> NoReturn:
+        failed, service = self.describe_failure(container, problem), _get_service(container)
         hints = ["--keep keeps the copy for inspection"]
         if service not in self._data_services:
             hints.append(f"--without {service} leaves the service out")
         if container["State"]["Running"]:
             hints.append(how_to_wait)
-        raise SetupError("; ".join(parts), way_out="; ".join([*hints, "note that a copy cannot reach the host or the internet"]))
+        hints.append("note that a copy cannot reach the host or the internet")
+        failure = ServiceFailure(f"the copy's service {service} {failed.says}", way_out="; ".join(hints))
+        failure.service = failed
+        raise failure
 
 
 def _identify_start(container: Inspection) -> tuple[str, str]:

@@ -9,7 +9,7 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.failures import catalog
 from splitbrain.harness.core.util import clock
-from splitbrain.harness.experiments.assessment import episodes, playing, wishes
+from splitbrain.harness.experiments.assessment import episodes, wishes
 from tests.harness.experiments.assessment import imitated_assessment
 from tests.harness.experiments.assessment.imitated_assessment import (
     BROKEN,
@@ -32,7 +32,6 @@ def spoiling_stop(monkeypatch):
         catalog.find_failure("primary-kill"),
     )
     monkeypatch.setattr(catalog, "FAILURES", rows)
-    monkeypatch.setattr(playing, "FAILURES", rows)
 
 
 @pytest.fixture

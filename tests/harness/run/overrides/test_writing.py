@@ -96,6 +96,14 @@ def test_the_server_gets_its_old_arguments_and_those_of_two_overrides(service):
     assert start(service | changed | read_changed("next")) == [*before, *FLAGS, "--a", "b"]
 
 
+def test_an_assessments_fix_is_rehearsed_after_all_earlier_overrides():
+    write_compose(Path(), {"db": {"image": "redis"}})
+    earlier = [write_compose(Path.cwd(), {"db": {"environment": {name: "1"}}}, f"{name}.yaml") for name in ("ci", "change")]
+    plan = Plan("", compose_files=[os.path.abspath("compose.yaml"), str(earlier[0])], apply=str(earlier[1]))
+    override = write_override(Path("run"), plan, [make_part()], is_assessment=True)
+    assert override.command == "splitbrain run --compose compose.yaml,ci.yaml,change.yaml --apply run/fix.yaml"
+
+
 def test_a_run_without_an_assessment_gets_an_override(monkeypatch, capsys):
     plan = Plan("", compose_files=[str(write_compose(Path.cwd(), {"db": {}}))], nemesis=["power"])
     monkeypatch.setattr(single_run, "run_plan", lambda *_: single_run.RunEnd(Path("run"), make_part(), 1))

@@ -1,0 +1,88 @@
+"""Judges what only applying an override can break: its steps, a server's password, and the services beside the tested ones."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+import msgspec
+
+from splitbrain.harness.check.restarts.left_down import Events
+from splitbrain.harness.core.aliases import format_name_list
+from splitbrain.harness.core.fixes import Fix
+from splitbrain.harness.core.protocols.applying import CHANGE_DOUBT, LOGIN_REMOVED, STEP_FAILED, AppliedChange, read_applied_change
+from splitbrain.harness.core.protocols.node_changes import CONTAINER_REMOVED
+from splitbrain.harness.core.util.node_labels import find_nodes_event
+from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
+from splitbrain.harness.store.results import Results
+
+CHECKER = "applied-change"
+ERASURE, FAILED_START = "change-erases", "change-fails"  # mechanisms of fixes
+NOT_RECOVERED = "not-recovered"
+KEEP_THE_DATA = "Do not apply it this way to a project with data: move the data first, or dump it and load it afterwards"
+
+
+def judge_applied_change(events: Events, verdicts: dict[str, Verdict]) -> dict[str, Verdict]:
+    """Return a run's verdicts with that on its override, if it has applied one. A doubt about that withholds all findings."""
+    if doubt := next((event for event in events if event["event"] == CHANGE_DOUBT), None):
+        reasons = [Reason(CHANGE_DOUBT, "the change could not be rehearsed", doubt["says"])]
+        failed = {name: each for name, each in verdicts.items() if each.valid is False}
+        withheld = {name: Verdict("unknown", reasons=reasons, facts=each.facts, at_end=each.at_end) for name, each in failed.items()}
+        return verdicts | withheld | {CHECKER: Verdict("unknown", reasons=reasons)}
+    change = read_applied_change(events)
+    if change is None:
+        return verdicts
+    anomalies = list(_list_anomalies(change, events))
+    if not anomalies:
+        return verdicts | {CHECKER: Verdict(True)}
+    reasons = [Reason(anomaly.type, anomaly.message) for anomaly in anomalies if anomaly.type != NOT_RECOVERED]
+    counts = dict(Counter(anomaly.type for anomaly in anomalies))
+    return verdicts | {CHECKER: Verdict(False, anomalies=anomalies, counts=counts, reasons=reasons)}
+
+
+def _list_anomalies(change: AppliedChange, events: Events) -> Iterator[Anomaly]:
+    if change.failed_step:
+        yield Anomaly(STEP_FAILED, change.failed_step, witness={"says": change.failed_step})
+    for event in events:
+        if event["event"] == LOGIN_REMOVED:
+            says = f"{event['node']} demanded a password before, and now serves clients without one"
+            yield Anomaly(LOGIN_REMOVED, says, witness={"node": event["node"]})
+    # A service may break only after it has seemed ready. In other runs, that is a mere remark.
+    nodes = {label: node for node, label in find_nodes_event(events).get("labels", {}).items()}
+    reported = {event["node"] for event in events if event["event"] == NOT_RECOVERED}
+    for event in events:
+        if event["event"] != "left-broken" or event["problem"] == CONTAINER_REMOVED:  # the override has scaled its service down
+            continue
+        if (node := nodes.get(event["container"], event["container"])) not in reported:
+            says = f"it {event['problem']}"
+            yield Anomaly(NOT_RECOVERED, f"{node} did not come back after the change: {says}", witness={"node": node, "says": says})
+
+
+def explain_applied_change(results: Results, events: Events) -> None:
+    """Say what the override did, in place of the advice on the old settings, which the other rows give for the new ones."""
+    change = read_applied_change(events)
+    if change is None:
+        return
+    results.tested["applied"] = msgspec.to_builtins(change)
+    results.fixes, results.cures, results.standing_risks = [], [], []
+    if results.valid is not False:
+        return
+    if any(burst.is_initial for counts in results.at_end for loss in counts.lost for burst in loss.bursts):
+        results.fixes += [Fix(says, KEEP_THE_DATA, ERASURE, cost="downtime while the data is moved") for says in _explain_erasure(change)]
+    if LOGIN_REMOVED in results.broken:
+        action = "Keep the password in the override. `docker compose config` shows whether a variable is blank there"
+        results.fixes.append(Fix(f"{change.file} removes the password", action, LOGIN_REMOVED, cost="none"))
+    if NOT_RECOVERED in results.broken and not change.failed_step:
+        says = f"the project worked until {change.file} was applied"
+        action = "Correct the override; if the server refuses its old data, first convert that as its manual says"
+        results.fixes.append(Fix(says, action, FAILED_START))
+    if change.failed_step:
+        results.fixes.append(Fix(f"the steps of {change.file} end at the first that fails", "Correct that step", FAILED_START, cost="none"))
+
+
+def _explain_erasure(change: AppliedChange) -> list[str]:
+    services_by_cause: dict[str, list[str]] = {}
+    for service, cause in change.emptied.items():
+        services_by_cause.setdefault(cause, []).append(service)
+    causes = [f"{change.file} recreates {format_name_list(services)}, and {cause}" for cause, services in services_by_cause.items()]
+    return causes or [f"with {change.file}, the new containers ignore the old files, or the data was only in memory"]

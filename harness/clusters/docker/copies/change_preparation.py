@@ -1,0 +1,84 @@
+"""Prepares a copy for the override of `--apply`. The changed project is admitted and isolated like any other, before anything starts."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from splitbrain.harness.clusters.docker.copies.binds import Bind, list_binds
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
+from splitbrain.harness.clusters.docker.copies.change_design import align_volume_keys, list_changed_services, merge_change
+from splitbrain.harness.clusters.docker.copies.change_file import check_change, read_steps
+from splitbrain.harness.clusters.docker.copies.filling import fill_private_copies
+from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
+from splitbrain.harness.clusters.docker.copies.program import Compose
+from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
+from splitbrain.harness.clusters.docker.copies.ulimits import lower_open_file_limits
+from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.fix_steps import Step
+from splitbrain.harness.core.protocols.copies import Copy, CopySource, PendingChange
+
+Isolate = Callable[[Model, Sequence[Bind]], Blueprint]  # as `isolate_model`, given a project and its related binds
+
+
+class DesignedChange(NamedTuple):
+    """The blueprint of the changed project. The other fields are those of `PendingChange`."""
+
+    blueprint: Blueprint
+    name: str
+    replaced: Sequence[str]
+    steps: Sequence[Step]
+
+
+def design_change(compose: Compose, source: CopySource, model: Model, isolate: Isolate) -> tuple[Blueprint, DesignedChange]:
+    """Return the blueprint of the resolved project, and its change. Raise UsageError if either is refused."""
+    name = os.path.basename(source.change)
+    resolved = resolve_model(compose, replace(source, files=(*source.files, source.change)))
+    register_file_secrets(resolved, source.set_up)
+    steps = read_steps(source.change, resolved["services"])
+    check_change(source.change, model, resolved, steps)
+    changed_model = align_volume_keys(model, resolved)
+    blueprint = isolate(model, ())
+    try:
+        changed = isolate(changed_model, ())
+    except UsageError as error:
+        raise UsageError(f"with {name}, {error.seen}", error.left, error.way_out) from error
+    # Only now is it known which services are admitted, and so whose files may be copied.
+    binds, changed_binds = _list_admitted_binds(model, blueprint), _list_admitted_binds(changed_model, changed)
+    if binds != changed_binds:
+        blueprint, changed = isolate(model, changed_binds), isolate(changed_model, binds)
+    replaced = list_changed_services(model, resolved, compose.is_legacy)
+    return blueprint, DesignedChange(changed, name, replaced, _narrow_steps(steps, changed.model["services"]))
+
+
+def _list_admitted_binds(model: Model, blueprint: Blueprint) -> list[Bind]:
+    return [bind for bind in list_binds(model) if bind.service in blueprint.model["services"]]
+
+
+def _narrow_steps(steps: Sequence[Step], services: Model) -> list[Step]:
+    """Return the steps without the services that the copy leaves out."""
+    narrowed = [replace(step, services=tuple(name for name in step.services if name in services)) for step in steps]
+    return [step for step in narrowed if step.services or step.kind == "up"]
+
+
+def prepare_change(engine: Engine, copy: Copy, running: Blueprint, change: DesignedChange, is_legacy: bool) -> Copy:
+    """Write the copy's next Compose file, and return the copy with its pending change. Both blueprints must have their images."""
+    changed = change.blueprint
+    # The first blueprint has had the files of both copied. This one only has to lead to them.
+    changed.seeds, changed.staged = {}, dict.fromkeys(changed.staged, False)
+    fill_private_copies(engine, changed)
+    lower_open_file_limits(engine, changed)
+    file = Path(copy.file).with_name("changed.json")
+    file.write_text(json.dumps(merge_change(running, changed, change.replaced, is_legacy), indent=2, ensure_ascii=False), encoding="utf-8")
+    return replace(
+        copy,
+        notes=(*copy.notes, *(f"with {change.name}: {note}" for note in changed.notes if note not in copy.notes)),
+        advertised=tuple(dict.fromkeys([*copy.advertised, *changed.advertised])),
+        change=PendingChange(change.name, str(file), tuple(change.replaced), tuple(change.steps)),
+    )

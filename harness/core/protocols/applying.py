@@ -1,0 +1,67 @@
+"""How an override is applied to a running copy, and what a cluster and its run record about that.
+
+A cluster emits the event `change-applied`, with the fields of `AppliedChange`, and `not-recovered` for each service that did not come
+back. `change-doubt` (`says`) means that the run itself may be why the changed project did not work. `login-removed` (`node`) means that a
+server, which had refused clients without a login, now serves them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Protocol
+
+import msgspec
+
+from splitbrain.harness.core.protocols.fault_backend import Evidence
+
+APPLY = "apply"  # the row of an assessment
+CHANGE_APPLIED, CHANGE_DOUBT = "change-applied", "change-doubt"
+LOGIN_REMOVED, STEP_FAILED = "login-removed", "step-failed"  # types of anomalies
+
+
+class AppliedChange(msgspec.Struct, omit_defaults=True):
+    """What applying an override has done to a project. The lists have the names of services.
+
+    file         the override's name
+    recreated    those whose containers were replaced
+    steps        how many of the override's own steps succeeded
+    failed_step  which one failed and why, as a clause
+    emptied      service of the tested system -> why its new containers do not have the old ones' files, as a clause
+    down         those that did not come back
+    """
+
+    file: str
+    recreated: list[str] = []
+    added: list[str] = []
+    steps: int = 0
+    failed_step: str = ""
+    emptied: dict[str, str] = {}
+    down: list[str] = []
+
+
+class ChangeFollower(Protocol):
+    """The part of a run that keeps its clients working through the change."""
+
+    async def prepare(self) -> None:
+        """Look at the system while it is still unchanged."""
+        ...
+
+    async def follow(self, change: AppliedChange) -> None:
+        """Adapt to the new containers. This is not called if a node of the tested system is down."""
+        ...
+
+
+class Applier(Protocol):
+    """Applies the override for which a copy was prepared, once."""
+
+    follower: ChangeFollower | None
+
+    async def begin(self, token: str) -> Evidence:
+        """Run the override's steps up to `up`. Undoing this fault id does the rest. Raise Unsupported before any change."""
+        ...
+
+
+def read_applied_change(events: Sequence[Mapping[str, Any]]) -> AppliedChange | None:
+    """Return what a run's override has done, or None if it has applied none."""
+    event = next((event for event in events if event["event"] == CHANGE_APPLIED), None)
+    return msgspec.convert(event, AppliedChange) if event is not None else None

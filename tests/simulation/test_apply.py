@@ -1,0 +1,116 @@
+"""`--apply` plays its row on the unchanged project, and the other rows on the changed one."""
+
+import json
+import shlex
+import tomllib
+
+import pytest
+
+import splitbrain as sb
+from splitbrain.harness.cli.main import main
+from splitbrain.harness.core.protocols.applying import CHANGE_DOUBT, LOGIN_REMOVED
+from splitbrain.harness.core.util import clock
+from testkit.simulation.applying import BREAKS, EFFECT_KEY, EMPTYING, ERASES, KEEPS
+from testkit.simulation.clock import VirtualClock
+from testkit.simulation.cluster import STORE_KEY
+from testkit.simulation.comparison import list_mismatches
+from testkit.simulation.running import run, write_system
+from testkit.simulation.stores import STUCK_LINE, Store
+
+SINGLE = Store(nodes=1)
+
+
+def apply(folder, store, effect, rows, *words, **switches):
+    folder.mkdir(exist_ok=True)
+    override = folder / "change.yaml"
+    override.write_text(json.dumps({EFFECT_KEY: effect, STORE_KEY: switches}))
+    return run(folder, store, "--apply", str(override), "--nemesis", f"assess,{rows}", *words)
+
+
+def add_event(folder, event, **fields):
+    with (folder / "events.jsonl").open("a") as events:
+        print(json.dumps({"time": 10**10, "event": event, **fields}), file=events)
+
+
+def test_the_other_rows_are_those_of_the_changed_project(tmp_path):
+    weak = Store(nodes=1, syncs=False, restart="no")  # without a policy, it has no row primary-crash
+    assessment = apply(tmp_path, weak, KEEPS, "primary-crash,power-cut", syncs=True, restart="always")
+    assert {failure: row.valid for failure, row in assessment.rows.items()} == {"apply": True, "primary-crash": True, "power-cut": True}
+    assert list_mismatches(assessment.get_part("apply")) == []
+    assert assessment.rows["apply"].writes_down_s > 0
+
+
+def test_an_erasing_change_fails_even_a_throwaway_project(tmp_path):
+    assessment = apply(tmp_path, Store(nodes=1, is_throwaway=True, syncs=False), ERASES, "apply")
+    part = assessment.get_part("apply")
+    assert (assessment.exit_code, assessment.rows["apply"].lost) == (1, len(part.truth.lost))
+    assert [EMPTYING in fix.says for fix in assessment.results.fixes] == [True]
+    assert assessment.results.assessed.override is None
+
+
+def test_the_printed_line_accepts_the_finding(tmp_path):
+    printed = apply(tmp_path / "first", SINGLE, ERASES, "apply").printed
+    (line,) = [line[line.index("accept.") :] for line in printed.splitlines() if 'accept."' in line]
+    (tmp_path / "accept.toml").write_text(line)
+    assert apply(tmp_path / "second", SINGLE, ERASES, "apply", "--accept", str(tmp_path / "accept.toml")).exit_code == 0
+
+
+def test_no_other_row_is_played_if_the_changed_project_does_not_come_up(tmp_path):
+    assessment = apply(tmp_path, SINGLE, BREAKS, "power-cut")
+    (missing,) = [part for part in assessment.results.assessed.not_played if part.is_missing]
+    assert (assessment.exit_code, list(assessment.rows), missing.failure) == (1, ["apply"], "power-cut")
+    assert STUCK_LINE in missing.not_played
+
+
+def test_without_its_row_only_the_changed_project_is_assessed(tmp_path):
+    assessment = apply(tmp_path, SINGLE, BREAKS, "power-cut,-apply", syncs=False)
+    assert {failure: row.valid for failure, row in assessment.rows.items()} == {"power-cut": False}
+
+
+def test_a_replay_applies_the_override_again(tmp_path):
+    first = apply(tmp_path, SINGLE, ERASES, "apply")
+    assert tomllib.loads((first.folder / "plan.toml").read_text())["apply"].endswith("change.yaml")
+    with clock.use(VirtualClock()):
+        assert main(["run", str(first.folder), "--no-html"]) == 1
+    replayed = json.loads((tmp_path / "store/latest/results.json").read_text())
+    assert replayed["path"] != str(first.folder)
+    assert replayed["tested"]["applied"]["emptied"]
+
+
+@pytest.mark.parametrize(
+    ("event", "fields", "broken"),
+    [
+        (LOGIN_REMOVED, {"node": "n1"}, [LOGIN_REMOVED]),
+        ("left-broken", {"container": "web", "problem": "keeps restarting"}, ["not-recovered"]),
+    ],
+)
+def test_a_change_that_keeps_the_data_can_still_fail(tmp_path, event, fields, broken):
+    folder = apply(tmp_path, SINGLE, KEEPS, "apply").get_part("apply").folder
+    add_event(folder, event, **fields)
+    assert sb.check(folder).results.broken == broken
+
+
+@pytest.mark.parametrize("effect", [KEEPS, ERASES])
+def test_a_rehearsal_that_went_wrong_gives_no_verdict(tmp_path, effect):
+    folder = apply(tmp_path, SINGLE, effect, "apply").get_part("apply").folder
+    add_event(folder, CHANGE_DOUBT, says="the Engine failed")
+    assert sb.check(folder).results.valid == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("words", "problem"),
+    [
+        ("--compose shop --apply change.yaml", "only to a copy"),
+        ("etcd --apply change.yaml", "only to a copy"),
+        ("COPY --apply missing.yaml", "is not a file"),
+        ("COPY --apply ''", "is empty"),
+        ("COPY --apply compose.yaml", "already a part"),
+        ("COPY --apply change.yaml --nemesis kill", "-f compose.yaml -f change.yaml"),
+        ("COPY --nemesis assess,apply", "--apply FILE"),
+    ],
+)
+def test_a_misplaced_option_is_refused(tmp_path, monkeypatch, capsys, words, problem):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "change.yaml").write_text("{}")
+    assert main(["run", *shlex.split(words.replace("COPY", shlex.join(write_system(tmp_path, SINGLE))))]) == 254
+    assert problem in " ".join(capsys.readouterr().err.split())
