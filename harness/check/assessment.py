@@ -226,7 +226,7 @@ def _join_overloads(results: Results, folder: Path, rows: Sequence[AssessedRow])
             overloaded.append(row.failure)
     if overloaded:
         when = "every failure" if len(overloaded) == len(rows) else ", ".join(dict.fromkeys(overloaded))
-        results.warnings.append(f"the machine was overloaded during {when}, so those times may be too long")
+        results.warnings.append(f"the test's machine was overloaded during {when}, so outages and recoveries may be overstated")
 
 
 def _mark_anomaly(anomaly: Anomaly, row: AssessedRow, mark: str) -> Anomaly:

@@ -94,7 +94,7 @@ def find_outage_risk(brokers: Sequence[Broker], count: int, topic_configs: Prope
     if count >= USUAL_REPLICAS:
         return replace(LONE_LEADER, mechanisms=("outage",), says=says, cost="a record may be on only two brokers when it is acknowledged")
     if get_lowest_factor(brokers, DEFAULT_FACTOR) == count:
-        return _advise_replication(brokers, Risk(("outage",), says, ""))
+        return _advise_replication(brokers, Risk(("outage",), says, "", cost=REPLICATION_COST))
     action = "Have clients create topics with three replicas, and extend the existing ones with kafka-reassign-partitions.sh"
     return Risk(("outage",), says, action, (f"replicas={USUAL_REPLICAS}",), REPLICATION_COST)
 

@@ -77,7 +77,7 @@ ACTIONS_BY_MANAGER = {
     "stolon-keeper": "Set synchronousReplication to true with stolonctl update --patch",
     "CloudNativePG": "In spec.postgresql.synchronous, set method: any, number: 1 and, from version 1.28, failoverQuorum: true",
 }
-PATRONI_COST = "commits wait for a replica, and there is no failover without that one"
+PATRONI_COST = "each commit waits for one replica, and only that replica can take over"
 PATRONI_ASYNCHRONOUS = Risk(
     ("failover",),
     "synchronous_mode is off, so Patroni may promote a replica that is behind",

@@ -25,7 +25,7 @@ from splitbrain.harness.core.verdict import Reason, Verdict
 from splitbrain.harness.store.results import Results
 
 THROWAWAY = "a throwaway project: no restart policy, and no named volume or bind mount for data"
-OCCASION = "it is taken down and up"
+OCCASION = "compose down and up are run"
 
 
 def judge_erased_loss(

@@ -15,8 +15,9 @@ MECHANISM = "old-address"
 EXPLAINED_TYPES = frozenset({"not-recovered", "two-primaries", "replicas-differ"})
 FIX_ADDRESSES = "Give each server a fixed address, with ipv4_address on a network that has a subnet"
 SENTINEL_ACTION = (
-    f"{FIX_ADDRESSES}. Or use names: `resolve-hostnames yes`, `announce-hostnames yes` and a name in `sentinel monitor`, and "
-    "`replica-announce-ip NAME` on each server; but Sentinel may then not fail over while a lookup is slow"
+    f"{FIX_ADDRESSES}. Names are the worse choice, since Sentinel may not fail over while a lookup is slow; for those, set "
+    "`resolve-hostnames yes`, `announce-hostnames yes` and a name in `sentinel monitor`, and "
+    "`replica-announce-ip NAME` on each server"
 )
 PROXY_ACTION = (
     "Let the proxy look the name up again, as with `resolvers` in HAProxy or `resolver 127.0.0.11 valid=10s` in nginx; "

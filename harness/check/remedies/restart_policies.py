@@ -32,7 +32,8 @@ def suggest_policy(host: Host, events: Events, cause: str = "") -> Fix | None:
     containers = [host.containers[name] for name in weak]
     settings = tuple(sorted({f"{each.service}={ANY_EXIT if each.is_in_deploy else POLICY}" for each in containers}))
     caution = QUICK_RESTART_CAUTION if can_spread_crash_loss(events) else ""
-    return Fix(says, _describe_action(host, weak), MECHANISM, cost=COST, change=Change(RESTART_PROGRAM, settings, caution))
+    cost = f"{COST}; and unless its writes are durable, a crash can then erase the replicas' data too" if caution else COST
+    return Fix(says, _describe_action(host, weak), MECHANISM, cost=cost, change=Change(RESTART_PROGRAM, settings, caution))
 
 
 def describe_missing_policy(services: Sequence[str]) -> str:

@@ -224,7 +224,7 @@ FAILURES = (
     ),
     Failure(
         name="recreate",
-        says="it is taken down and up",
+        says="compose down and up are run",
         manual="`docker compose down`, and then `up`. Only named volumes and bind mounts keep their data.",
         steps=lambda layout: [{"fault": "compose_down", "target": "all", "for": RESTART_S}],
         needs=(),

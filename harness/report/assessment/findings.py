@@ -17,14 +17,14 @@ from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.assessment.headline import name_harms
 from splitbrain.harness.report.assessment.losses import rank_loss
 from splitbrain.harness.report.assessment.rows import get_assessed, list_played
-from splitbrain.harness.report.assessment.symptoms import Harm, Symptom, list_symptoms
+from splitbrain.harness.report.assessment.symptoms import NO_HARM_YET, Harm, Symptom, list_symptoms
 from splitbrain.harness.report.outline import Part
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import EPISODES
 from splitbrain.harness.store.results import Results
 
 WHAT_LABEL, WHY_LABEL, COST_LABEL = "what happened", "why", "cost of fix"
-PROJECT_FIX_LABEL, CLIENT_FIX_LABEL, NO_FIX_LABEL = FIX_LABELS = "fix: project", "fix: clients", "fix"
+PROJECT_FIX_LABEL, CLIENT_FIX_LABEL, NO_FIX_LABEL = FIX_LABELS = "project fix", "client fix", "fix"
 UNKNOWN_CAUSE = "none of the settings that Splitbrain reads explains it"
 UNKNOWN_FIX = "none is known; `splitbrain explain` shows the evidence"
 UNKNOWN_COST = "not known"
@@ -152,7 +152,8 @@ def _describe_symptoms(symptoms: Sequence[Symptom]) -> Iterator[str]:
     for symptom in symptoms:
         rows_by_sentence.setdefault(symptom.says, []).append(symptom.row)
     for sentence, rows in rows_by_sentence.items():
-        yield f"{_describe_occasion(rows)}: {sentence}"
+        occasion = _describe_occasion(rows)
+        yield f"{sentence} {occasion}" if sentence == NO_HARM_YET else f"{occasion}: {sentence}"
 
 
 def _describe_occasion(rows: Sequence[AssessedRow]) -> str:
@@ -185,7 +186,8 @@ def locate_action(action: str, override: Override | None) -> str:
     if override is None:
         return ""
     if action in override.applied:
-        return f". {override.file} has this change"
+        caution = "; read the caution below before you apply it" if override.cautions else ""
+        return f". The generated {override.file} has this{caution}"
     why = override.unapplied.get(action)
     return f". This is left to you, since {why}" if why else ""
 

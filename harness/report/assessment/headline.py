@@ -100,23 +100,26 @@ def _describe_missing_starts(rows: Sequence[AssessedRow]) -> Iterator[str]:
     if any(finding.type == STAYS_DOWN and finding.fails for row in rows for finding in row.findings):
         return
     if staying := sum(row.stays_down for row in rows):
-        yield f"it stays down after {format_count(staying, 'failure')}, as Docker would not start it"
+        yield f"it stays down in {format_count(staying, 'failure')}, as no restart policy starts it"
     elif left := sum(bool(row.left_down) for row in rows):
-        yield f"a container stays down after {format_count(left, 'failure')}, as Docker would not start it"
+        yield f"a container stays down in {format_count(left, 'failure')}, as no restart policy starts it"
 
 
 def _describe_unpromised(results: Results, service: AssessedService) -> str:
     """Return the end of a service's clause if it has losses that its manual or its project allows; else ""."""
     if service.cache:  # its clause says that it loses writes
         return ""
-    if HARMS[LOST_WRITE] in _count_harms(results, [row for row in results.assessment if row.service == service.name]):  # likewise
-        return ""
+    rows = [row for row in results.assessment if row.service == service.name]
+    has_failed_by_loss = HARMS[LOST_WRITE] in _count_harms(results, rows)  # then nobody asks why this one passes
     clauses = []
     for row in (*results.assessment, *get_assessed(results).episodes):
         if row.service == service.name and row.lost and (why := explain_unpromised_loss(results.parts[row.part])):
             power_cut = "all replicas lose power" if service.nodes > 1 else "it loses power"
             occasion = find_checker_fact(results.parts[row.part], LOSS_OCCASION) or power_cut
-            clauses.append(f"; it loses writes when {occasion} ({why})")
+            if has_failed_by_loss:
+                clauses.append(f"; it also loses writes when {occasion}")
+            else:
+                clauses.append(f"; it loses writes when {occasion} ({why})")
     return "".join(dict.fromkeys(clauses))
 
 
@@ -127,7 +130,8 @@ def _describe_outcome(results: Results, service: AssessedService) -> str:
     missing = [part.failure for part in assessed.not_played if part.service == service.name and part.is_missing]
     if harms := _count_harms(results, rows):
         first, *others = harms.items()
-        clauses = [f"{first[0]} in {first[1]} of {format_count(len(rows), 'failure')}", *(f"{harm} in {count}" for harm, count in others)]
+        clauses = [f"{first[0]} in {first[1]} of {format_count(len(rows), 'failure')}"]
+        clauses += [f"{harm} in {format_count(count, 'failure')}" for harm, count in others]
         if first[0] == HARMS[LOST_WRITE]:
             clauses[0] += _describe_worst_loss(results, rows)
         if service.may_be_cache and first[0] == HARMS[LOST_WRITE]:
@@ -150,7 +154,8 @@ def _describe_worst_loss(results: Results, rows: Sequence[AssessedRow]) -> str:
         return ""
     worst = max(losing, key=lambda row: rank_loss(row, results.parts[row.part]))
     share = format_share(worst, results.parts[worst.part])
-    return f" (at worst {share})" if len(losing) > 1 else f" ({share} lost)"
+    lost = f"{share} lost" if share.endswith("keys") else f"{share} writes lost"
+    return f" (at worst {lost})" if len(losing) > 1 else f" ({lost})"
 
 
 def _describe_passed_rows(results: Results, rows: Sequence[AssessedRow], missing: int, service: AssessedService) -> str:

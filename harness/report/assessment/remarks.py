@@ -23,7 +23,6 @@ from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.assessment.findings import COST_LABEL, UNKNOWN_COST, locate_action
 from splitbrain.harness.report.assessment.rows import (
-    describe_absence,
     explain_unpromised_loss,
     format_seconds,
     get_assessed,
@@ -43,10 +42,19 @@ from splitbrain.harness.store.assessment import EPISODES
 from splitbrain.harness.store.results import Results
 
 ACCEPT_LABEL = "to accept"
-ACCEPT_HINT = "# to live with these, put them in a file; add --accept FILE"
+ACCEPT_HINT = "# to live with a finding, put its line in a TOML file\n# and run again with --accept FILE; a bound is optional"
+TIMES_EXPLAINED = "the outage is how long no write succeeded, and the recovery counts from the failure's end"
 BOUND_FACTOR = 2  # a suggested bound leaves room for the differences between runs
 MIN_BOUND_S = 2
 MAX_CLAUSES = 3
+
+
+def describe_method(results: Results) -> Iterator[Part]:
+    """Yield what was done and to what, for a reader who has not seen the command."""
+    if not results.assessment:
+        return
+    place = ", on a copy of your project" if "copy_of" in results.tested else ""
+    yield "how to read", [f"each failure was caused on purpose and alone{place}; {TIMES_EXPLAINED}"]
 
 
 def describe_undecided(results: Results) -> Iterator[Part]:
@@ -115,7 +123,7 @@ def describe_advice(results: Results) -> Iterator[Part]:
     yield NEXT_STEP_LABEL, list(dict.fromkeys(hints))
     yield COPY_LABEL, _collect_standing(results, COPY_LABEL)[:1]
     if lines := [line for row in failed for line in list_accept_lines(row, results.parts[row.part])]:
-        yield ACCEPT_LABEL, [*lines, ACCEPT_HINT]
+        yield ACCEPT_LABEL, [*lines, *ACCEPT_HINT.splitlines()]
 
 
 def _describe_further_fixes(results: Results, override: Override) -> Iterator[Part]:
@@ -209,8 +217,8 @@ def _describe_accepted(row: AssessedRow, own: Results) -> Iterator[str]:
 
 
 def _describe_unpromised(row: AssessedRow, own: Results) -> Iterator[str]:
-    if explain_unpromised_loss(own) and not any(finding.is_cache_loss for finding in row.findings):
-        yield "nothing promises to keep these writes; --max-loss 0s makes their loss a finding, with its fix"
+    if (why := explain_unpromised_loss(own)) and not any(finding.is_cache_loss for finding in row.findings):
+        yield f"this loss is only a warning ({why}); with --max-loss 0s it fails the test"
 
 
 def _describe_omissions(results: Results) -> list[str]:
@@ -284,7 +292,8 @@ def _describe_episodes(results: Results) -> Iterator[str]:
             yield from (f"{row.service}: {each.says}: {each.step}" for each in own.unreached if each.code == PLACES)
     for part in assessed.not_played:
         if part.failure == EPISODES:
-            yield f"several faults at once on {part.service}: {describe_absence(part)}"
+            outcome = "have no verdict" if part.folder and part.is_missing else "were not tried"
+            yield f"several faults at once {outcome} on {part.service} ({part.not_played})"
 
 
 def _quote_command(command: str) -> str:

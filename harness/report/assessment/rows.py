@@ -21,7 +21,7 @@ from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, AssessedService, Part
 from splitbrain.harness.store.results import Results
 
-HEADING = ("failure", "writes down", "lost writes", "anomalies", "recovered", "verdict")
+HEADING = ("failure", "outage", "lost writes", "anomalies", "recovered", "verdict")
 UNTIL_BACK, WHILE_IT_LASTS, STAYS_DOWN = "until it is back", "while it lasts", "stays down"
 NO_ANOMALY, READS_UNTESTED = "none", "reads untested"
 BY_HAND, NOT_TIMED = "by hand", "not timed"
@@ -178,9 +178,9 @@ def _format_downtime(row: AssessedRow, own: Results) -> str:
         return STAYS_DOWN
     outage = cost.writes
     if not outage.down_s and has_two_primaries(row):  # "0 s" would look like the best of outcomes
-        return "no (split brain)"
+        return "split brain"
     if not outage.down_s and row.lost:
-        return "no (writes lost)"
+        return "writes lost"
     text = format_seconds(outage.down_s)
     if not outage.ended:
         text = f"to the end (over {text})"
@@ -249,7 +249,7 @@ def format_row_verdict(row: AssessedRow, own: Results) -> str:
     if row.findings and all(finding.is_cache_loss for finding in row.findings):
         return "allowed in a cache"
     if explain_unpromised_loss(own):
-        return "allowed loss"
+        return "warning"
     if any(finding.accepted for finding in row.findings) or describe_accepted_loss(own):
         return "accepted"
     return "warning" if has_two_primaries(row) or row.left_down else "valid"

@@ -66,9 +66,9 @@ HARM_BY_MECHANISM: dict[str, Harm] = {
     applied_change.ERASURE: Harm.LOSS,
     applied_change.FAILED_START: Harm.BROKEN_NODE,
     LOGIN_REMOVED: Harm.WRONG_ANSWERS,
-    **dict.fromkeys((NO_FAILOVER, NO_COORDINATOR), Harm.OUTAGE),
+    **dict.fromkeys((NO_FAILOVER, NO_COORDINATOR, "outage"), Harm.OUTAGE),
 }
-NO_HARM_YET = "no write was lost this time, but some can be"
+NO_HARM_YET = "no write was lost this time, but some can be lost"
 SPLIT_BRAIN_FIX = replace(
     DEPOSED_READS, says="a replaced primary does not know that at once, so clients that still reach it may read old data or lose writes"
 )

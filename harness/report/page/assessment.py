@@ -28,6 +28,7 @@ def render_assessment(results: Results, check_options: Sequence[str] = ()) -> st
         "verdict": results.label.lower(),
         "headline": write_headline(results),
         "heading": rows.HEADING,
+        "is_copy": "copy_of" in results.tested,
         "no_anomaly": rows.NO_ANOMALY,
         "tables": [(escape_line(rows.describe_service(each)), list(rows.list_table_rows(results, each))) for each in assessed.services],
         "findings": [_prepare_finding(finding) for finding in tell_findings(results)],

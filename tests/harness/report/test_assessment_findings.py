@@ -58,7 +58,7 @@ def test_a_loss_has_its_total_and_its_span(tmp_path, lost):
     words = cells["lost writes"].split()
     assert float(words[words.index("s") - 1]) == pytest.approx(last_s - first_s, abs=0.3)
     assert ("any age" in read_what(finding)) == (lost[0] == 0)
-    assert cells["writes down"] != "0 s"
+    assert cells["outage"] != "0 s"
 
 
 def test_one_cause_is_one_finding_and_the_worst_comes_first(tmp_path):
@@ -106,7 +106,7 @@ def test_a_valid_row_with_two_primaries_does_not_look_harmless(tmp_path, until_s
     results = finish(assessment)
     (cells,), (warning,) = read_cells(results), tell_findings(results)
     assert results.valid is True and not warning.fails and "left and right" in read_what(warning)
-    assert cells["verdict"] != "valid" and cells["writes down"] != "0 s" and choose_style(results.assessment[0]) != "valid"
+    assert cells["verdict"] != "valid" and cells["outage"] != "0 s" and choose_style(results.assessment[0]) != "valid"
     assert "two primaries" in make_report(results).describe_headline()
     assert all("two primaries" in " ".join(format_table(results, width)) for width in (58, 78, 118))
 
