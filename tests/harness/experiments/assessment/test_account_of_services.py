@@ -132,6 +132,10 @@ def test_an_old_redis_has_other_defaults(save):
     [
         (["influxd"], {}),
         (["meilisearch"], {}),
+        (["qdrant"], {}),
+        (["redpanda"], {}),
+        (["dragonfly"], {}),
+        (["keydb-server"], {}),
         (["beam.smp", "-progname", "couchdb"], {}),
         (["java", "org.neo4j.server.CommunityEntryPoint"], {}),
         (["ledgerd"], {"mounts": {"/var/lib/ledger": "shop_ledger"}}),

@@ -33,6 +33,12 @@ def read_changed(folder="run"):
     return yaml.safe_load(Path(folder, "fix.yaml").read_text())["services"]["db"]
 
 
+def install(monkeypatch, name, script):
+    Path(name).write_text(f"#!/bin/sh\n{script}\n")
+    Path(name).chmod(0o755)
+    monkeypatch.setenv("PATH", os.getcwd(), prepend=os.pathsep)
+
+
 def _expand_mount(mount):
     if isinstance(mount, dict):
         return mount

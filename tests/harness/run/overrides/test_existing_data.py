@@ -3,6 +3,7 @@
 import os
 import subprocess
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import msgspec
 import pytest
@@ -10,13 +11,17 @@ import yaml
 
 from splitbrain.harness.core.fix_steps import STEPS_KEY, Step, format_steps
 from splitbrain.harness.core.fixes import Change, Fix
+from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.run.overrides.writing import write_override
+from splitbrain.harness.run.preparation.subject import record_subject
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.kafka import fixes as kafka
 from splitbrain.targets.postgres import fixes as postgres
+from splitbrain.targets.redis import Redis
 from splitbrain.targets.redis import fixes as redis
 from testkit.harness.copies import write_compose
-from tests.harness.run.overrides.made_up_parts import OFFICIAL, SYNC, go_without_compose, make_part, write
+from testkit.harness.described_containers import describe, survey
+from tests.harness.run.overrides.made_up_parts import OFFICIAL, SYNC, go_without_compose, install, make_part, write
 
 CAREFUL = Change("redis", SYNC.settings, "Another caution")
 MOVE = ["stop", "save", "create", "restore", "up"]
@@ -117,12 +122,6 @@ def test_the_wait_for_that_file_fails_unless_it_is_complete(monkeypatch, reply, 
     assert (subprocess.run(wait.arguments, timeout=20).returncode == 0) is is_complete
 
 
-def install(monkeypatch, name, script):
-    Path(name).write_text(f"#!/bin/sh\n{script}\n")
-    Path(name).chmod(0o755)
-    monkeypatch.setenv("PATH", os.getcwd(), prepend=os.pathsep)
-
-
 def test_a_restart_policy_also_endangers_the_services_that_passed_and_those_that_share_a_namespace():
     write_compose(Path(), {"db": {"network_mode": "service:vpn"}, "vpn": {}})
     passed = make_stored_part()
@@ -131,6 +130,29 @@ def test_a_restart_policy_also_endangers_the_services_that_passed_and_those_that
     override = write_override(Path("run"), Plan("", compose_files=[os.path.abspath("compose.yaml")]), [failed], (), [passed, failed])
     assert "in db, /data" in override.cautions[0]
     assert override.steps[2].services == ("vpn", "db")
+
+
+def test_the_innermost_mount_holds_the_data():
+    override = write(make_stored_part(folder="/data/inner", mounts=["/data"], tmpfs=["/data/inner"]))
+    assert "tmpfs" in override.cautions[0]
+
+
+def test_a_row_that_has_seen_no_folder_does_not_hide_that_of_another_row():
+    silent = {"event": "subject", "with_data": ["db"], "data_folders": {"db": []}}
+    parts = [make_stored_part(), make_part(services=["db"], folder="later", events=[silent])]
+    override = write_override(Path("run"), Plan("", compose_files=[os.path.abspath("compose.yaml")]), parts)
+    assert list_kinds(override) == MOVE
+
+
+def test_a_service_is_also_replaced_through_a_chain_of_others():
+    write_compose(Path(), {"db": {"volumes_from": ["agent"]}, "agent": {"network_mode": "service:vpn"}, "vpn": {}})
+    override = write(make_stored_part(Change("restart", ("vpn=always",))))
+    assert override.steps[0].services == ("vpn", "agent", "db")
+
+
+def test_the_steps_enable_the_profile_of_the_copy():
+    plan = Plan("", compose_files=[os.path.abspath("compose.yaml")], profile=["stores"])
+    assert write_override(Path("run"), plan, [make_stored_part()]).compose[-2:] == ["--profile", "stores"]
 
 
 @pytest.mark.parametrize(
@@ -194,9 +216,19 @@ def test_a_new_volume_is_one_that_nobody_else_uses():
     assert len(keys - {"db-a-data", "db-a-data-fix"}) == 2
 
 
-def test_data_that_is_named_after_the_host_is_the_first_caution():
-    subject = {"event": "subject", "with_data": ["db"], "data_folders": {"db": ["/data"]}, "named_by_host": ["db", "untouched"]}
-    first, second = write(make_part(services=["db"], events=[subject])).cautions
+async def test_data_that_is_named_after_the_host_is_the_first_caution(monkeypatch):
+    monkeypatch.setattr(Redis, "survey", AsyncMock(return_value=Survey()))
+
+    async def make_surveyed_part(service, folder):
+        facts = {"service": service, "data_folders": ("/data",), "names_data_by_host": True}
+        (system,) = await survey(msgspec.structs.replace(describe("redis-server *:6379"), **facts))
+        log = Mock()
+        record_subject(Mock(system=system), "", log)
+        name, fields = log.emit.call_args.args
+        return make_part(services=[service], folder=folder, events=[{"event": name, **fields}])
+
+    part, other = await make_surveyed_part("db", "run"), await make_surveyed_part("untouched", "other")
+    first, second = write_override(Path("run"), Plan("", compose_files=[os.path.abspath("compose.yaml")]), [part], (), [other]).cautions
     assert "hostname:" in first and "{{.Config.Hostname}}" in first and "untouched" not in first
     assert "erases" in second
 

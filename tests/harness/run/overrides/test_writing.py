@@ -1,6 +1,7 @@
 """An override changes how each kind of project starts its server, repeats no secret, or says why it cannot."""
 
 import os
+import re
 import shlex
 import subprocess
 from pathlib import Path
@@ -120,6 +121,13 @@ def test_variables_stay_unexpanded_through_anchors_extends_and_include(monkeypat
     Path("compose.yaml").write_text("include: [db.yaml]")
     write(make_part())
     assert read_changed() == {"command": ["--requirepass", "${PASSWORD}", "--appendfsync", "no", *FLAGS]}
+
+
+def test_bitnamis_repmgr_is_told_where_its_setting_belongs():
+    folder = "/opt/bitnami/scripts/postgresql-repmgr"
+    write_compose(Path(), {"db": {}})
+    override = write(make_part(postgres.NO_FSYNC.change, {"entrypoint": [f"{folder}/entrypoint.sh"], "command": [f"{folder}/run.sh"]}))
+    assert not override.file and "postgresql.conf" in override.unapplied["Fix it"]
 
 
 def test_a_value_that_begins_like_the_safe_one_is_overridden():
@@ -267,6 +275,25 @@ def test_patronis_file_is_replaced_by_a_changed_copy():
     (mount,) = change_service({}, SYNCHRONOUS, launch)["volumes"]
     assert mount["target"] == "/home/postgres0.yml"
     assert yaml.safe_load(Path(mount["source"]).read_text()) == {"bootstrap": {"dcs": {"ttl": 5, "synchronous_mode": True}}}
+
+
+def test_patronis_password_is_never_copied():
+    write_compose(Path(), {"db": {}})
+    launch = {"config_path": "/patroni.yml", "config_text": "superuser: {password: hunter2}"}
+    assert not write(make_part(SYNCHRONOUS, launch)).file
+    assert os.listdir("run") == ["events.jsonl"]
+
+
+@pytest.mark.parametrize("path", ["", "/etc/nats/own.conf"])
+def test_nats_keeps_the_file_that_may_name_its_data_folder(path):
+    launch = {"entrypoint": ["/nats-server"], "command": ["-c", path] if path else ["-js"], "config_path": path}
+    changed = change_service({}, Change("nats", ("sync_interval=always",)), launch)
+    (mount,) = changed["volumes"]
+    assert changed["command"] == [*launch["command"], "--config", mount["target"]]
+    text = Path(mount["source"]).read_text()
+    included = [os.path.join(os.path.dirname(mount["target"]), name) for name in re.findall(r'^include "(.*)"', text, re.MULTILINE)]
+    assert list(map(os.path.normpath, included)) == ([path] if path else [])
+    assert "sync_interval: always" in text
 
 
 def test_spilo_is_configured_by_its_variable():

@@ -1,0 +1,88 @@
+"""A shell follows the steps against an imitation of Docker and Compose, in which each container is a folder."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.core.fix_steps import format_steps
+from splitbrain.harness.core.fixes import Change, Fix
+from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
+from testkit.harness.copies import write_compose
+from tests.harness.run.overrides.made_up_parts import OFFICIAL, go_without_compose, install, make_part, write
+
+# A container's files are in NAME/files, and NAME/running has those that its server found when it started. Only `up` hands on NAME/volume.
+DOCKER = """
+set -e
+if [ "$1" = cp ]; then
+    case $2 in
+        -) exec tar -x -C "${3%%:*}/files${3#*:}" ;;
+        *) test ! -e "${2%%:*}/running"; path=${2%%:*}/files${2#*:}; exec tar -c -C "$(dirname "$path")" "$(basename "$path")" ;;
+    esac
+fi
+shift
+while [ "$1" = -f ]; do shift 2; done
+command=$1; shift
+[ "$command" != exec ] || { echo "$*" >> executed; exit; }
+options=" "
+while [ "${1#-}" != "$1" ]; do options="$options$1 "; shift; done
+has() { case $options in *" $1 "*) ;; *) false ;; esac; }
+for name in ${*:-one two}; do
+    case $command in
+        ps) if has -a || [ -e $name/running ]; then echo $name; fi ;;
+        stop) rm -f $name/running ;;
+        rm) has -v || mv $name/volume dangling-$name; rm -r $name ;;
+        up) [ -e $name/is-new ] || { rm -rf $name/files $name/running; mkdir -p $name/files/data; touch $name/is-new; }
+            has --no-start || [ -e $name/running ] || grep -rh . $name/files > $name/running || true ;;
+    esac
+done
+"""
+FOLDERS = {"one": "/data", "two": "/data/inner"}
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    go_without_compose(monkeypatch)
+    install(monkeypatch, "docker", DOCKER)
+    write_compose(Path(), {name: {} for name in FOLDERS})
+    for name, folder in FOLDERS.items():
+        Path(f"{name}/files{folder}").mkdir(parents=True)
+        Path(f"{name}/files{folder}/table").write_text(f"rows of {name}\n")
+        Path(name, "running").touch()
+        Path(name, "volume").touch()
+
+
+def follow(override):
+    subprocess.run(["sh", "-c", "\n".join(format_steps(override.steps, override.compose))], check=True, timeout=20)
+
+
+@pytest.mark.parametrize("folders", [FOLDERS, {"one": "/data", "two": "/data"}], ids=["nested", "equal"])
+@pytest.mark.parametrize("has_new_volume", [False, True])
+def test_each_server_starts_with_its_own_data_and_no_volume_is_lost(folders, has_new_volume):
+    subject = {"event": "subject", "with_data": list(folders), "data_folders": {name: [folder] for name, folder in folders.items()}}
+    copy = {"event": "copy", "added_volumes": {name: {folder: [folder]} for name, folder in folders.items()}}
+    part = make_part(services=folders, events=[subject, copy])
+    if has_new_volume:
+        part.fixes.append(Fix("", "Mount one", nodes=["n1"], change=Change("volume", ("/data",))))
+    follow(write(part))
+    for name, folder in FOLDERS.items():
+        assert Path(name, "running").read_text() == Path(f"{name}/files{folder}/table").read_text() == f"rows of {name}\n"
+    assert Path("dangling-one" if has_new_volume else "one/volume").exists()
+    assert Path("two/volume").exists()
+
+
+def test_every_redis_container_is_told_to_write_its_file_with_the_callers_password():
+    follow(write(make_part(NO_APPEND_ONLY_FILE.change, OFFICIAL, ["one", "two", "two"])))
+    calls = [line.removesuffix(" redis-cli config set appendonly yes") for line in Path("executed").read_text().splitlines()]
+    assert calls[::2] == [f"-T -e REDISCLI_AUTH {container}" for container in ("one", "two", "--index=2 two")]
+
+
+@pytest.mark.parametrize("state", ["in_progress", "scheduled"])
+def test_the_steps_wait_while_redis_writes_that_file(monkeypatch, state):
+    complete = "aof_enabled:1\\naof_last_bgrewrite_status:ok"  # Redis says so from the start
+    install(monkeypatch, "redis-cli", f"printf '{complete}\\n'; [ -e waited ] || echo aof_rewrite_{state}:1")
+    install(monkeypatch, "sleep", "touch waited")
+    wait = write(make_part(NO_APPEND_ONLY_FILE.change, services=["one"])).steps[1]
+    subprocess.run(wait.arguments, check=True, timeout=20)
+    assert Path("waited").exists()
