@@ -157,7 +157,7 @@ async def test_failed_preflight_check_is_reported_and_not_raised(monkeypatch):
         raise ConnectionResetError  # which has no words
 
     async def site(*_):
-        return None
+        return SimpleNamespace(nodes=[])
 
     monkeypatch.setattr(Redis, "survey", survey)
     (system,) = detect_systems(STALL)
@@ -280,6 +280,9 @@ async def test_system_is_broken_if_its_failover_helper_is(monkeypatch, trouble):
     async def whole(*_):
         return Survey()
 
+    async def site(*_):
+        return SimpleNamespace(nodes=[])
+
     async def of_store(*_):
         if trouble is None:
             raise UsageError("store refuses the login")
@@ -289,7 +292,7 @@ async def test_system_is_broken_if_its_failover_helper_is(monkeypatch, trouble):
     monkeypatch.setattr(find("targets", "etcd"), "survey", of_store)
     seen = {"n1": container("db", "postgres", "python3 patroni"), "n2": container("store", "etcd")}
     (system,) = detect_systems(seen)
-    found = await _inspect_system(SimpleNamespace(nodes=[], seen=seen, site=whole), system, {})
+    found = await _inspect_system(SimpleNamespace(nodes=[], seen=seen, site=site), system, {})
     assert found.wrong == (f"it is already unhealthy: it needs etcd for failovers, and {trouble}" if trouble else "")
 
 

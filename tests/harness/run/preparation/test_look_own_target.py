@@ -42,7 +42,7 @@ def plan_for(tmp_path, monkeypatch):
         nodes = [Node(name, 0, label=each.name) for name, each in seen.items()]
 
         async def site(*_):
-            return None
+            return SimpleNamespace(nodes=nodes)
 
         there = SimpleNamespace(seen=seen, nodes=nodes, left_out=(), site=site)
         monkeypatch.setattr(look, "open_project", lambda attach: contextlib.nullcontext(there))
