@@ -75,7 +75,7 @@ def explain_applied_change(results: Results, events: Events) -> None:
     if NOT_RECOVERED in results.broken and not change.failed_step:
         says = f"the project worked until {change.file} was applied"
         action = "Correct the override; if the server refuses its old data, first convert that as its manual says"
-        results.fixes.append(Fix(says, action, FAILED_START))
+        results.fixes.append(Fix(says, action, FAILED_START, cost="downtime, if the data must be converted"))
     if change.failed_step:
         results.fixes.append(Fix(f"the steps of {change.file} end at the first that fails", "Correct that step", FAILED_START, cost="none"))
 
