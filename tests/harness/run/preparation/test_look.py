@@ -165,7 +165,7 @@ async def test_failed_preflight_check_is_reported_and_not_raised(monkeypatch):
     found = await _inspect_system(there, system, {})
     assert "55P03 a table is locked" in found.wrong and found.way_out
     monkeypatch.setattr(Redis, "survey", silent)
-    assert (await _inspect_system(there, system, {})).wrong.endswith("ConnectionResetError")
+    assert (await _inspect_system(there, system, {})).wrong.endswith("the connection was reset")
 
 
 def found(**more):
