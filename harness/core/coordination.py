@@ -15,9 +15,11 @@ class Coordination(msgspec.Struct, frozen=True, omit_defaults=True):
     are_monitors  they have no lease, but probe the primary, so they would mistake their own isolation for its failure
     manager       the usual name of the program beside the servers that must promote a replica; "" if there is none
     usual_manager  an example of such a program, for a system that lacks one
+    handover_s    how long a new primary may need until it acknowledges writes, if that is more than a few seconds
     """
 
     coordinators: tuple[str, ...] = ()
     are_monitors: bool = False
     manager: str = ""
     usual_manager: str = ""
+    handover_s: float = 0.0

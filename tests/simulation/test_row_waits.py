@@ -3,9 +3,12 @@
 import pytest
 from msgspec.structs import replace
 
+from splitbrain.harness.core.coordination import Coordination
 from splitbrain.harness.store.events import read_events
+from testkit.simulation import target
 from testkit.simulation.comparison import list_mismatches
 from testkit.simulation.manager import Manager
+from testkit.simulation.replication import Shard
 from testkit.simulation.running import run
 from testkit.simulation.stores import Store
 
@@ -56,3 +59,19 @@ def test_only_the_managers_answer_keeps_the_row_open_for_that_failover(tmp_path,
 
     monkeypatch.setattr(Manager, "confirm_primary", confirm_anything)
     assert len(play_row(tmp_path, HESITANT, "coordinator-down").get_part("coordinator-down").truth.terms) == 1
+
+
+def test_a_row_waits_for_a_new_primary_that_is_slow_to_acknowledge(tmp_path, monkeypatch):
+    delay_s, first_asked = 8.0, {}
+    accepts_writes = Shard.accepts_writes
+
+    def accepts_late(shard, primary):
+        now = shard._conditions.now
+        is_ready = primary.name == "n1" or now >= first_asked.setdefault(primary.name, now) + delay_s
+        return is_ready and accepts_writes(shard, primary)
+
+    monkeypatch.setattr(Shard, "accepts_writes", accepts_late)
+    monkeypatch.setattr(target, "describe_coordination", lambda world: Coordination(handover_s=30.0))
+    row = play_row(tmp_path, Store(), "primary-isolation").rows["primary-isolation"]
+    assert row.valid is True and not row.down_until_healed
+    assert delay_s < row.writes_down_s < row.fault_s < 30.0

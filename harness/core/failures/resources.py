@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from splitbrain.harness.core.failures.declaration import Step
 from splitbrain.harness.core.failures.layout import Layout
-from splitbrain.harness.core.failures.steps import AFTER_TAKEOVER
+from splitbrain.harness.core.failures.steps import await_service
 
 LONE_STEP_S, MIN_AHEAD_S = 3.0, 1.0
 STEP_MARGIN_S = 5.0  # by which a step exceeds the failover time, and so the leases
@@ -30,4 +30,4 @@ def fill_disk(layout: Layout) -> Step:
     step = {"fault": "disk_full", "target": layout.select_primary(), "left_bytes": 0, "until_met": True}
     if layout.explain_no_takeover() or not layout.primaries:
         return {**step, "for": FULL_S}
-    return {**step, "for": layout.failover_s + MEETING_S, "until": "primary-changed", "linger": AFTER_TAKEOVER}
+    return {**step, "for": layout.failover_s + MEETING_S, "until": "primary-changed", "linger": await_service(layout)}

@@ -10,7 +10,7 @@ from splitbrain.harness.core.failures.layout import Layout
 RESTART_S = 1.0  # how long a node stays down if no takeover is awaited
 ABSENCE_S = 5.0  # longer than a request may wait, so that clients notice it
 UNSEEN_TAKEOVER_T = 2.0  # the wait if the target cannot name a primary
-AFTER_TAKEOVER = "5s or served"
+AFTER_TAKEOVER_S = 5.0
 
 
 def hit_primary(layout: Layout, least_s: float, fault: str, **options: object) -> Step:
@@ -20,12 +20,17 @@ def hit_primary(layout: Layout, least_s: float, fault: str, **options: object) -
         return {**step, "for": least_s}
     if not layout.primaries:
         return {**step, "for": ABSENCE_S + UNSEEN_TAKEOVER_T * layout.failover_s}
-    step = {**step, "for": compute_usual_wait_s(layout.failover_s), "until": "primary-changed", "linger": AFTER_TAKEOVER}
+    step = {**step, "for": compute_usual_wait_s(layout.failover_s), "until": "primary-changed", "linger": await_service(layout)}
     if not layout.coordination.manager:
         return step
     # The run asks the manager, and ends the wait at the usual time unless the manager's timers need more.
     longest_s = compute_longest_wait_s(layout.failover_s) if layout.may_wait_long else step["for"]
     return {**step, "for": longest_s, "until": ["primary-changed", ROW_DECIDED]}
+
+
+def await_service(layout: Layout) -> str:
+    """Return how long a failure lasts after a takeover. If it ended too soon, the old primary's return would seem to end the outage."""
+    return f"{max(AFTER_TAKEOVER_S, layout.coordination.handover_s):g}s or served"
 
 
 def hit_replica(layout: Layout, seconds: float, fault: str, **options: object) -> Step:
