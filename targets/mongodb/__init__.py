@@ -35,11 +35,21 @@ from splitbrain.targets.database import (
     find_run_ids,
     require_primaries,
 )
-from splitbrain.targets.mongodb import collection, detect, fixes, full_disk, preflight, reach, sharded_preflight, sharding, start, topology
+from splitbrain.targets.mongodb import (
+    collection,
+    concerns,
+    detect,
+    fixes,
+    full_disk,
+    preflight,
+    sharded_preflight,
+    sharding,
+    start,
+    topology,
+)
 from splitbrain.targets.mongodb.client import DocumentClient, MongoClient, RouterOnlyClient
-from splitbrain.targets.mongodb.connection import PORT, load_library
+from splitbrain.targets.mongodb.connection import PORT, ask_if_allowed, load_library
 from splitbrain.targets.mongodb.promises import PROMISES
-from splitbrain.targets.mongodb.reach import ask_if_allowed
 from splitbrain.targets.mongodb.url import read_servers
 from splitbrain.targets.tls import TLS_OPTIONS
 
@@ -53,10 +63,18 @@ class Mongodb(Database):
     name: ClassVar[str] = "mongodb"
     title: ClassVar[str] = "MongoDB, a replica set, sharded or standalone: registers, sets, counters, transactions, causal sessions"
     options: ClassVar[Mapping[str, Option]] = {
-        "w": Option("majority", "write concern. 1: the primary alone acknowledges a write", ("majority", "1")),
+        "w": Option(
+            "majority",
+            "write concern. 1: the primary alone acknowledges a write. A Compose project gets its servers' default",
+            ("majority", "1"),
+            follows_project=True,
+        ),
         "journal": Option(False, "add j: true to the write concern; majority implies it by default"),
         "read_concern": Option(
-            "linearizable", "read concern. linearizable: transactions use snapshot", ("linearizable", "majority", "local")
+            "linearizable",
+            "read concern. linearizable: transactions use snapshot. A Compose project gets its servers' default",
+            ("linearizable", "majority", "local"),
+            follows_project=True,
         ),
         "reads": Option(
             "primary", "where reads outside transactions go. any: to the client's own node, which may be a secondary", ("primary", "any")
@@ -95,7 +113,8 @@ class Mongodb(Database):
         self._is_standalone = options.get("topology") == "standalone"  # corrected when the server has answered
         self._is_sharded = self._shards_refuse_login = False
         self.shards: Sequence[Shard] = ()
-        self._default_concerns: Mapping[str, str] = {}
+        self._defaults = concerns.DefaultConcerns(is_confirmed=False)
+        self._followed = [name for name in ("w", "read_concern") if options.get(name) == ""]
         if options.get("read_concern") == "linearizable" and (options["reads"] == "any" or options["causal"]):
             message = "read concern linearizable works only on the primary and outside causal sessions"
             raise UsageError(message, way_out="add -o read_concern=majority")
@@ -130,16 +149,39 @@ class Mongodb(Database):
         return survey
 
     async def read_settings(self, access: Access) -> None:
-        """Read the default read and write concerns."""
-        if topology.list_routers(access.site):
+        """Read the default read and write concerns, and fill in the options that follow the project."""
+        if topology.list_routers(access.site) or self._followed:  # an arbiter knows no defaults
             access = await self._access_primary(access.site)
         async with topology.connect(access._replace(timeout_s=scale_limit(ADMIN_TIMEOUT_S))) as connection:
-            self._default_concerns = await reach.read_default_concerns(connection)
+            self._defaults = await concerns.read_defaults(connection)
+        self.opt = {**self.opt, **{name: getattr(self._defaults, name) for name in self._followed}}
+        if "w" in self._followed and self._defaults.journal:
+            self.opt = {**self.opt, "journal": True}
+
+    def settings(self) -> Mapping[str, Any]:
+        """Return the options, with the topology that was found. Until a project's concerns are read, the usual ones stand in for them."""
+        usual = {"w": self.opt["w"] or "majority", "read_concern": self.opt["read_concern"] or "local"}
+        return {**self.opt, **usual, "topology": "standalone" if self._is_standalone else "replica-set"}
 
     def list_overrides(self) -> list[str]:
         """Return the concerns that the run sends, unless they are known to be the server's defaults."""
-        concerns = [f"{name}={self.opt[name]}" for name in ("w", "read_concern") if self._default_concerns.get(name) != self.opt[name]]
-        return [*concerns, *(["journal=true"] if self.opt["journal"] else [])]
+        chosen = [name for name in ("w", "read_concern") if name not in self._followed and not self._is_default(name)]
+        overrides = [f"{name}={self.opt[name]}" for name in chosen]
+        if self.opt["journal"] and not self._is_default("journal"):
+            overrides.append("journal=true")
+        return overrides
+
+    def list_assumptions(self) -> list[str]:
+        """Return the safe parts of the write concern that an application is not known to get by default."""
+        assumed = []
+        if self.opt["w"] == "majority" and not self._is_default("w"):
+            assumed.append('w: "majority"')
+        if self.opt["journal"] and not self._is_default("journal"):
+            assumed.append("j: true")
+        return assumed
+
+    def _is_default(self, option: str) -> bool:
+        return self._defaults.is_confirmed and getattr(self._defaults, option) == self.opt[option]
 
     def recipe(self) -> Recipe:
         """Return the recipe with conda-forge's package, or with the user's image."""
@@ -209,7 +251,7 @@ class Mongodb(Database):
     def list_statements(self, prefix: str) -> list[str]:
         """Return the commands of a run that change something."""
         database, name = collection.locate(self.opt, prefix)
-        place, concern = f"{database}.{name}", f"write concern w={self.opt['w']}{', j=true' * self.opt['journal']}"
+        place, concern = f"{database}.{name}", f"write concern w={self.opt['w'] or 'DEFAULT'}{', j=true' * self.opt['journal']}"
         transactions = [
             f"commitTransaction, abortTransaction  (of transactions on {place} only)",
             "killSessions  (only the run's own, if a lost connection left a transaction open)",

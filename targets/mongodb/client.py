@@ -54,7 +54,8 @@ class DocumentClient:
         self.database, self.name = collection.locate(access.options, access.site.run_id)
         self.session = access.session if access.session is not None else {}
         self.limit_ms = max(1, int(access.timeout_s * SERVER_TIMEOUT_SHARE * 1000))
-        concern = {"w": 1 if self.options["w"] == "1" else "majority", "wtimeout": self.limit_ms}
+        w = self.options["w"]  # a project's default may be any number, or the name of a rule
+        concern = {"w": int(w) if w.isdigit() else w, "wtimeout": self.limit_ms}
         self.write_concern = {**concern, "j": True} if self.options["journal"] else concern
         self._connections: dict[str, MongoConnection] = {}  # keyed by "own" and "primary"
         self._routers = topology.list_routers(access.site)

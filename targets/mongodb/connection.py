@@ -238,3 +238,13 @@ def _open_private_file(content: bytes) -> Iterator[str]:
         with tempfile.NamedTemporaryFile(buffering=0) as file:
             file.write(content)
             yield file.name
+
+
+async def ask_if_allowed(connection: MongoConnection, command: Mapping[str, Any], database: str = "admin") -> dict[str, Any]:
+    """Return the reply to an administrative command, or {} if the server answers with an error."""
+    try:
+        return await connection.ask(database, command)
+    except (Definite, Indefinite):
+        if connection.broken:
+            raise
+        return {}

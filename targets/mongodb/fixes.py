@@ -1,6 +1,6 @@
-"""The write concern with which MongoDB rolls back acknowledged writes.
+"""The write concern with which MongoDB loses acknowledged writes.
 
-A run sends its write concern with every write, so the server's default plays no part.
+A run sends its write concern with every write. On a Compose project, that is the servers' default unless the user gives another.
 https://mongodb.com/docs/manual/tutorial/mitigate-psa-performance-issues/
 """
 
@@ -16,7 +16,7 @@ from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.database import REQUEST_ERRORS
 from splitbrain.targets.memory_limit import SMALLER_CACHE_COST, MemoryBudget
 from splitbrain.targets.mongodb import topology
-from splitbrain.targets.mongodb.reach import ask_if_allowed
+from splitbrain.targets.mongodb.connection import STANDALONE, ask_if_allowed
 
 PRIMARY_ALONE = Risk(
     ("failover",),
@@ -32,25 +32,43 @@ NO_JOURNAL = Risk(
     ("journal=true",),
     cost="each write waits for the disk",
 )
+STANDALONE_NO_JOURNAL = msgspec.structs.replace(
+    NO_JOURNAL, action="Have clients write with w: 1, j: true (w=1&journal=true in their URL)", options=("w=1", "journal=true")
+)
+MAJORITY_SKIPS_JOURNAL_SINCE = (8, 0)  # see bench/new/mongodb-majority
 
 
 async def read_client_risks(access: Access) -> list[Risk]:
-    """Return the risks in the run's write concern. By default, a majority implies the journal."""
-    risks = await _read_failover_risks(access)
-    if str(access.options["w"]) != "majority" and not access.options["journal"]:
+    """Return the risks in the run's write concern."""
+    w, has_journal = str(access.options["w"]), access.options["journal"]
+    try:
+        async with topology.connect(topology.omit_login(access)) as connection:
+            if connection.role == STANDALONE:
+                return list_standalone_risks(w, has_journal, await connection.ask("admin", {"buildInfo": 1}))
+            rollback = fit_to_members(await connection.ask("admin", {"isMaster": 1}))
+    except REQUEST_ERRORS:  # the write concern is a risk whoever the members are
+        rollback = msgspec.structs.replace(PRIMARY_ALONE, cost=f"{PRIMARY_ALONE.cost}, to which an arbiter does not count")
+    risks = [rollback] if w == "1" else []
+    if w != "majority" and not has_journal:  # by default, a majority implies the journal
         risks.append(NO_JOURNAL)
     return risks
 
 
-async def _read_failover_risks(access: Access) -> list[Risk]:
-    if str(access.options["w"]) != "1":
+def list_standalone_risks(w: str, has_journal: bool, build_info: Mapping[str, Any]) -> list[Risk]:
+    """Return the risks of a write concern on a server without a replica set."""
+    if topology.is_ferretdb(build_info):  # the database behind it decides what is durable
         return []
-    try:
-        async with topology.connect(topology.omit_login(access)) as connection:
-            handshake = await connection.ask("admin", {"isMaster": 1})
-    except REQUEST_ERRORS:  # the write concern is a risk whoever the members are
-        return [msgspec.structs.replace(PRIMARY_ALONE, cost=f"{PRIMARY_ALONE.cost}, to which an arbiter does not count")]
-    return [fit_to_members(handshake)]
+    version = build_info["version"]
+    skips_journal = tuple(build_info["versionArray"][:2]) >= MAJORITY_SKIPS_JOURNAL_SINCE
+    defect = f'a standalone MongoDB {version} acknowledges w: "majority" before the journal is synced, contrary to its manual'
+    if w == "majority":
+        says = f"{defect} and even with j: true, so a crash or a power cut can lose the last writes"
+        return [msgspec.structs.replace(STANDALONE_NO_JOURNAL, says=says)] if skips_journal else []
+    if has_journal:
+        return []
+    if skips_journal:
+        return [msgspec.structs.replace(STANDALONE_NO_JOURNAL, says=f"{NO_JOURNAL.says}; a majority does not help, because {defect}")]
+    return [STANDALONE_NO_JOURNAL]
 
 
 def fit_to_members(handshake: Mapping[str, Any]) -> Risk:

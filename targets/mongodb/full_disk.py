@@ -7,7 +7,7 @@ import secrets
 from splitbrain.harness.core.protocols.full_disk import BALLAST_BYTES
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.mongodb import collection, topology
-from splitbrain.targets.mongodb.reach import ask_if_allowed
+from splitbrain.targets.mongodb.connection import ask_if_allowed
 
 
 async def write_ballast(access: Access) -> None:

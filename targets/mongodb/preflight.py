@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from splitbrain.harness.core.coordination import Coordination
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
@@ -33,8 +34,9 @@ from splitbrain.targets.mongodb.connection import (
     Member,
     MongoConnection,
     Refused,
+    ask_if_allowed,
 )
-from splitbrain.targets.mongodb.reach import ServerFacts, add_reach, ask_if_allowed, read_facts
+from splitbrain.targets.mongodb.reach import ServerFacts, add_reach, read_facts
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer, login_hint
 
 QUERY_TIMEOUT_S = 3.0
@@ -42,6 +44,7 @@ ROLE_NAMES = {PRIMARY: "primary", SECONDARY: "secondary", ARBITER: "arbiter", ST
 SYSTEM_DATABASES = ("admin", "config", "local")
 NEEDED_ACTIONS = {"find", "insert", "update", "createCollection", "dropCollection"}
 DEFAULT_ELECTION_TIMEOUT_MS, ELECTION_S = 10_000, 2.0
+HANDOVER_S = 30.0  # a majority needs the secondaries, which may go on waiting for the isolated primary until their requests time out
 DEFAULT_FOLDER, DEFAULT_CONFIG_FOLDER = "/data/db", "/data/configdb"
 OTHER_CLIENTS = {
     "client": {"$exists": True},
@@ -218,6 +221,7 @@ async def add_data_and_faults(survey: Survey, primary: MongoConnection, failover
         holds=f"the database{'s' * (len(names) > 1)} {', '.join(names)}" if names else "",
         endangered_by=losing,
         failover_s=failover_s,
+        coordination=Coordination(handover_s=HANDOVER_S),
         workload="register" if primary.role == STANDALONE else "list-append",
         faults=DEFAULT_FAULTS,
     )

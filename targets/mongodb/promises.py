@@ -11,6 +11,11 @@ ROLLBACK_NOTE = (
     "The manual documents that writes acknowledged with w: 1 can be rolled back at a failover, and without j: true lost in a crash. A run "
     "reports that as invalid, to show what this option costs; -o w=majority prevents it."
 )
+NO_JOURNAL_NOTE = (
+    "The manual documents that a standalone server acknowledges a write with w: 1 from its memory, so a crash can lose it. A run reports "
+    "that as invalid, to show what this costs; -o w=1 -o journal=true prevents it."
+)
+REPLICATED_W1, UNJOURNALED = {"w": "1", "topology": "replica-set"}, {"w": "1", "topology": "standalone", "journal": False}
 PROMISES = (
     Promise(
         TRANSACTIONS,
@@ -35,8 +40,10 @@ PROMISES = (
         'With write concern majority, read concern snapshot "guarantees that operations have read from a synchronized snapshot of '
         'majority-committed data". Write skew is allowed.',
     ),
-    Promise(OBJECTS, "linearizable", WRITE_CONCERN_URL, ROLLBACK_NOTE, {"w": "1", "read_concern": "linearizable"}, waived=True),
-    Promise(OBJECTS, "eventual-consistency", WRITE_CONCERN_URL, ROLLBACK_NOTE, {"w": "1"}, waived=True, loses_writes=True),
+    Promise(OBJECTS, "linearizable", WRITE_CONCERN_URL, ROLLBACK_NOTE, {**REPLICATED_W1, "read_concern": "linearizable"}, waived=True),
+    Promise(OBJECTS, "eventual-consistency", WRITE_CONCERN_URL, ROLLBACK_NOTE, REPLICATED_W1, waived=True, loses_writes=True),
+    Promise(OBJECTS, "linearizable", WRITE_CONCERN_URL, NO_JOURNAL_NOTE, {**UNJOURNALED, "read_concern": "linearizable"}, waived=True),
+    Promise(OBJECTS, "eventual-consistency", WRITE_CONCERN_URL, NO_JOURNAL_NOTE, UNJOURNALED, waived=True, loses_writes=True),
     Promise(
         ("register", "visibility", "sequential", "causal", "causal-chain"),
         "causal",

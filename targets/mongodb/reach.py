@@ -8,14 +8,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.cluster import Caps
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.targets.mongodb import collection
-from splitbrain.targets.mongodb.connection import STANDALONE, MongoConnection
+from splitbrain.targets.mongodb import collection, concerns
+from splitbrain.targets.mongodb.connection import STANDALONE, MongoConnection, ask_if_allowed
 
 MB = 1_000_000
 MAX_LAG_S = 60  # an idle primary writes every 10 s, so a healthy member or majority is never this far behind
@@ -40,16 +39,6 @@ class ServerFacts(NamedTuple):
     streams: list[str]
     sees_all: bool
     free_bytes: float | None = None
-
-
-async def ask_if_allowed(connection: MongoConnection, command: Mapping[str, Any], database: str = "admin") -> dict[str, Any]:
-    """Return the reply to an administrative command, or {} if the server answers with an error."""
-    try:
-        return await connection.ask(database, command)
-    except (Definite, Indefinite):
-        if connection.broken:
-            raise
-        return {}
 
 
 async def read_facts(connection: MongoConnection, name: str) -> ServerFacts:
@@ -236,19 +225,10 @@ def _find_obstacle(
     return "", ""
 
 
-async def read_default_concerns(primary: MongoConnection) -> dict[str, str]:
-    """Return the values of the options w and read_concern for an application that sets neither; {} if this user may not read them."""
-    if primary.role == STANDALONE:
-        return {"w": "1", "read_concern": "local"}
-    reply = await ask_if_allowed(primary, {"getDefaultRWConcern": 1})
-    level = reply.get("defaultReadConcern", {}).get("level", "local")
-    return {"w": str(reply.get("defaultWriteConcern", {}).get("w", 1)), "read_concern": level} if reply else {}
-
-
 async def _compare_write_concern(primary: MongoConnection) -> list[str]:
     """Warn if applications that set no write concern get another one than the run."""
-    default, sent = (await read_default_concerns(primary)).get("w"), primary.options["w"]
-    if default in (None, sent):
+    default, sent = await concerns.read_defaults(primary), primary.options["w"]
+    if not default.is_confirmed or sent in ("", default.w):  # a run that follows the project sends the default
         return []
-    hint = f"; -o w={default} tests the default" if default in ("1", "majority") else ""
-    return [f"the server's default write concern is w={default}, but a run sends w={sent}{hint}"]
+    hint = f"; -o w={default.w} tests the default" if default.w in ("1", "majority") else ""
+    return [f"the server's default write concern is w={default.w}, but a run sends w={sent}{hint}"]

@@ -59,9 +59,14 @@ def connect(access: Access) -> AbstractAsyncContextManager[MongoConnection]:
     return opening(new_connection(access))
 
 
+def is_ferretdb(build_info: Mapping[str, Any]) -> bool:
+    """Return whether this reply to buildInfo is FerretDB's, which imitates MongoDB."""
+    return "ferretdb" in build_info or "ferretdbVersion" in build_info
+
+
 def format_version(build_info: Mapping[str, Any]) -> str:
     """Return the version in buildInfo. Another product is marked as such, since reports put the target's name before the version."""
-    if "ferretdb" in build_info or "ferretdbVersion" in build_info:  # its `version` is the one that it imitates
+    if is_ferretdb(build_info):  # its `version` is the one that it imitates
         return f"{build_info.get('ferretdbVersion') or build_info['ferretdb'].get('version')} (FerretDB)"
     return f"{build_info['version']}{' (Percona Server)' * ('psmdbVersion' in build_info)}"
 

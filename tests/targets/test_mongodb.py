@@ -77,8 +77,8 @@ def test_the_expected_model_follows_the_concerns(workload, options, model):
 
 
 def test_every_promise_applies_to_some_options():
-    rows = itertools.product(("majority", "1"), ("linearizable", "majority", "local"), (False, True))
-    settings = [{"w": w, "read_concern": level, "causal": causal} for w, level, causal in rows]
+    rows = itertools.product(("majority", "1"), ("linearizable", "majority", "local"), (False, True), ("replica-set", "standalone"))
+    settings = [{"w": w, "read_concern": level, "causal": causal, "topology": kind, "journal": False} for w, level, causal, kind in rows]
     used = [select_promise(Mongodb.promises, each, subject) for each in settings for subject in (OBJECTS, TRANSACTIONS, "register")]
     assert all(promise in used for promise in Mongodb.promises)
 

@@ -193,7 +193,11 @@ def test_zookeeper_without_force_sync_is_a_risk(syncs):
 
 
 @pytest.mark.parametrize(("w", "journal", "is_risk"), [("2", False, True), ("2", True, False), ("majority", False, False)])
-def test_a_write_concern_without_the_journal_is_a_risk(w, journal, is_risk):
+def test_a_write_concern_without_the_journal_is_a_risk(w, journal, is_risk, monkeypatch):
+    def refuse(access):
+        raise ConnectionRefusedError
+
+    monkeypatch.setattr(mongodb.topology, "connect", refuse)
     assert bool(read_claims(mongodb.read_client_risks, w=w, journal=journal)) is is_risk
 
 

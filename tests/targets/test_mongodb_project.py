@@ -1,0 +1,122 @@
+"""On a Compose project, a run's concerns are those that an application gets. The server is imitated."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.harness.run.preparation.decision import decide
+from splitbrain.harness.run.preparation.facts import Facts
+from splitbrain.harness.run.preparation.request import Request
+from splitbrain.harness.store.plan import Plan
+from splitbrain.targets.mongodb import Mongodb, topology
+from splitbrain.targets.mongodb.connection import PRIMARY, STANDALONE, UNAUTHORIZED, Refused
+
+SITE = SimpleNamespace(nodes=[Node("n1", 0)], run_id="abc123")
+THREE_MEMBERS, WITH_ARBITER = {"hosts": ["a", "b", "c"]}, {"hosts": ["a", "b"], "arbiters": ["c"]}
+
+
+class Server:
+    """One connection. It refuses each command for which it has no reply."""
+
+    broken = False
+
+    def __init__(self, version, members=None, **replies):
+        self.role = STANDALONE if members is None else PRIMARY
+        build_info = {"version": version, "versionArray": list(map(int, version.split(".")))}
+        handshake = {"maxWireVersion": 9 if version.startswith("4.") else 13, **(members or {})}
+        self._replies = {"buildInfo": build_info, "isMaster": handshake, **replies}
+
+    async def open(self):
+        pass
+
+    async def close(self):
+        pass
+
+    def describe(self):
+        return SimpleNamespace(role=self.role, election="", set_name="")
+
+    async def ask(self, database, command):
+        name = next(iter(command))
+        if name not in self._replies:
+            raise Refused(UNAUTHORIZED, "not authorized")
+        return {"ok": 1, **self._replies[name]}
+
+
+@pytest.fixture
+def attach(monkeypatch):
+    async def attach(server, **options):
+        """Return the target of a new plan on the project, once it has read the settings."""
+        monkeypatch.setattr(topology, "new_connection", lambda access: server)
+        plan = Plan("mongodb", compose="shop", target_options=options)
+        target = Mongodb(read_target_options(Mongodb, decide(Request(plan), Facts(plan)).make_plan().target_options))
+        await target.read_settings(access_node(target))
+        return target
+
+    return attach
+
+
+def access_node(target):
+    return target.access(SITE.nodes[0], SITE)
+
+
+def set_default(**concern):
+    return {"getDefaultRWConcern": {"defaultWriteConcern": concern}}
+
+
+@pytest.mark.parametrize(
+    ("server", "sent", "assumed"),
+    [
+        (Server("8.3.7"), {"w": 1}, []),
+        (Server("8.3.7", THREE_MEMBERS, **set_default(w="majority")), {"w": "majority"}, []),
+        (Server("8.3.7", THREE_MEMBERS, **set_default(w=2, j=True)), {"w": 2, "j": True}, []),
+        (Server("8.3.7", THREE_MEMBERS, **set_default(w="twoSites")), {"w": "twoSites"}, []),
+        (Server("5.0.0", WITH_ARBITER, getDefaultRWConcern={}), {"w": 1}, []),
+        (Server("4.4.0", THREE_MEMBERS, getDefaultRWConcern={}), {"w": 1}, []),
+        (Server("8.3.7", WITH_ARBITER), {"w": 1}, []),
+        (Server("8.3.7", THREE_MEMBERS), {"w": "majority"}, ['w: "majority"']),
+        (Server("4.2.6", THREE_MEMBERS, replSetGetConfig={"config": {"settings": {"getLastErrorDefaults": {"w": 2}}}}), {"w": 2}, []),
+    ],
+)
+async def test_clients_send_the_default_write_concern(attach, server, sent, assumed):
+    target = await attach(server)
+    concern = target.client(access_node(target)).write_concern
+    assert {name: value for name, value in concern.items() if name != "wtimeout"} == sent
+    assert (target.list_assumptions(), target.list_overrides(), target.opt["read_concern"]) == (assumed, [], "local")
+
+
+async def test_clients_read_with_the_default_read_concern(attach):
+    target = await attach(Server("8.3.7", THREE_MEMBERS, getDefaultRWConcern={"defaultReadConcern": {"level": "majority"}}))
+    assert target.opt["read_concern"] == "majority"
+
+
+async def test_concerns_that_the_user_gives_are_kept_and_assumed(attach):
+    target = await attach(Server("8.3.7"), w="majority", journal=True, read_concern="linearizable")
+    assert target.list_overrides() == ["w=majority", "read_concern=linearizable", "journal=true"]
+    assert target.list_assumptions() == ['w: "majority"', "j: true"]
+
+
+@pytest.mark.parametrize(
+    ("version", "options", "is_risk", "blames_server"),
+    [
+        ("5.3.2", {}, True, False),
+        ("5.3.2", {"w": "majority"}, False, False),
+        ("8.3.7", {}, True, True),
+        ("8.3.7", {"w": "majority", "journal": True}, True, True),
+        ("8.3.7", {"w": "1", "journal": True}, False, False),
+    ],
+)
+async def test_the_fix_for_a_standalone_server_is_the_journal_alone(attach, version, options, is_risk, blames_server):
+    target = await attach(Server(version), topology="standalone", **options)
+    risks = await target.read_client_risks(access_node(target))
+    assert [(risk.mechanisms, risk.options) for risk in risks] == ([(("crash",), ("w=1", "journal=true"))] if is_risk else [])
+    assert any(version in risk.says for risk in risks) is blames_server
+    assert "w=majority" not in target.explain_write_loss()
+    assert bool(target.explain_write_loss()) == (not options)
+
+
+async def test_a_sound_replica_set_has_no_risk(attach):
+    target = await attach(Server("8.3.7", THREE_MEMBERS, **set_default(w="majority")))
+    assert await target.read_client_risks(access_node(target)) == []
+    assert not target.explain_write_loss()
