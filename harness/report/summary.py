@@ -190,8 +190,10 @@ def _describe_run(results: Results) -> Iterator[Part]:
 
 def describe_assumptions(settings: Iterable[str]) -> str:
     """Return the clients for which a verdict holds, or "" if it holds for any."""
-    listed = " and ".join(dict.fromkeys(settings))
-    return f"clients that use {listed}" if listed else ""
+    distinct = list(dict.fromkeys(settings))
+    if len(distinct) > 2:
+        distinct = [", ".join(distinct[:-1]), distinct[-1]]
+    return f"clients that use {' and '.join(distinct)}" if distinct else ""
 
 
 def describe_early_end(results: Results) -> str:

@@ -2,7 +2,7 @@
 
 Runs       a server on each node; n1 starts first, and the others join it
 Ready      a node serves clients, and is in the same cluster as the others
-Primary    none is reported: each queue has its own leader, which only the management plugin reveals
+Primary    the node of the run's classic queues, if they follow a project and have no mirrors; other queues have leaders of their own
 Options    queue; partitions (for servers that the run starts); user, password, vhost, management and TLS
 Promises   see PROMISES
 Log        stdout
@@ -15,15 +15,17 @@ from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.primary_support import NoPrimary
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
-from splitbrain.harness.core.protocols.target import Access, Recipe, Site, Target
+from splitbrain.harness.core.protocols.target import Access, Leaders, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import PASSWORD_OPTION, TIDY_TIMEOUT_S, Database, build_snapshot_option, serving_nodes
-from splitbrain.targets.rabbitmq import detect, fixes, full_disk, limits, preflight, start, topology
+from splitbrain.targets.rabbitmq import detect, fixes, full_disk, limits, preflight, project_queues, start, topology
 from splitbrain.targets.rabbitmq.client import QUEUE_TYPES, Publisher, QueueRegistry, RabbitClient
 from splitbrain.targets.rabbitmq.connection import DELIVERY_LIMIT, DOCS_URL, load_library
 from splitbrain.targets.rabbitmq.preflight import read_memory_budget
@@ -79,8 +81,10 @@ class RabbitMQ(Database):
     options: ClassVar[Mapping[str, Option]] = {
         "queue": Option(
             "quorum",
-            "queue type. mirrored: classic queues mirrored to every node (before version 4); stream: for the log and set workloads",
+            "queue type. mirrored: classic queues mirrored to every node (before version 4); stream: for the log and set workloads. "
+            "A Compose project gets the type of its queues, or its default type",
             start.QUEUE_KINDS,
+            follows_project=True,
         ),
         "partitions": Option(
             "pause_minority", "cluster_partition_handling: how nodes react to a network partition", start.PARTITION_HANDLING_MODES
@@ -107,15 +111,14 @@ class RabbitMQ(Database):
     detect_instance = staticmethod(detect.detect_rabbitmq)
     check_login = staticmethod(preflight.check_login)
     build_service = staticmethod(start.build_service)
-    read_client_risks = staticmethod(fixes.read_client_risks)
     read_memory_budget = staticmethod(read_memory_budget)
-    primaries = Target.primaries  # the harness recognises a system without primaries by this default method
 
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__(options)
         self.queues = QueueRegistry()
         self._may_drop = True  # until a survey has ruled out policies that drop messages
         self._has_delivery_limit = False
+        self._project_queues: project_queues.ProjectQueues | None = None  # once a survey has filled in the option `queue`
         self._checked_run = ""  # the run for which `figures` has looked for dropped messages
         if options.get("management"):
             preflight.parse_management_url(options["management"])
@@ -133,7 +136,7 @@ class RabbitMQ(Database):
 
     def list_statements(self, prefix: str) -> Sequence[str]:
         """Return the AMQP methods that change something."""
-        queue, kind = f"{topology.QUEUE_PREFIX}{prefix}NAME", QUEUE_TYPES[self.opt["queue"]]
+        queue, kind = f"{topology.QUEUE_PREFIX}{prefix}NAME", QUEUE_TYPES[self.settings()["queue"]]
         names, dropped = topology.list_queue_name(prefix), topology.dead_letter_queue_name(prefix)
         routing = "" if kind == "stream" else f', x-dead-letter-exchange="", x-dead-letter-routing-key={dropped}'
         return [
@@ -154,10 +157,51 @@ class RabbitMQ(Database):
 
     async def survey(self, site: Site) -> Survey:
         """Report versions, existing queues, and the faults that could lose their messages."""
+        if not self.opt["queue"]:
+            await self._follow_project(site)
         survey = await preflight.inspect_rabbitmq(site, self.opt, self.failover_s)
         self._may_drop = limits.may_drop_messages(survey)
         self._has_delivery_limit = any(not version.startswith("3.") for version in survey.versions.values())
-        return survey
+        if self.queues.home is None or len(serving_nodes(site)) == 1:
+            return survey
+        return survey._replace(roles={self.queues.home.name: "primary"}, replicas=1, fails_over=False)
+
+    async def _follow_project(self, site: Site) -> None:
+        """Give the run's queues the type of the application's."""
+        nodes = serving_nodes(site)
+        found = await project_queues.inspect_queues(self.access(nodes[0], site, scale_limit(preflight.QUERY_TIMEOUT_S)))
+        if self.planned_load.replicas == 1 and not found.home:  # its queues have changed since the run's faults were chosen
+            found = project_queues.ProjectQueues("classic", nodes[0].name, (project_queues.QUEUES_CHANGED,))
+        self._project_queues = found
+        self.opt = {**self.opt, "queue": found.kind}
+        self.queues.home = next((node for node in nodes if node.name == found.home), None)
+
+    def settings(self) -> Mapping[str, Any]:
+        """Return the options. Until a project's type of queues is known, the usual one stands in for it."""
+        return {**self.opt, "queue": self.opt["queue"] or "classic"}
+
+    def explain_no_primary(self) -> NoPrimary | None:
+        """Only the management plugin reveals the leader of a queue, unless the run has chosen its node."""
+        return NoPrimary(f"the target {self.name} does not name one") if self.queues.home is None else None
+
+    async def primaries(self, site: Site) -> Leaders:
+        """Return the node of the run's queues. They never move, so it has that role even while it is down."""
+        return [] if self.queues.home is None else [self.queues.home.name]
+
+    async def read_client_risks(self, access: Access) -> Sequence[Risk]:
+        """Return the risks in the type of the run's queues."""
+        kind = self.opt["queue"]
+        version = await self.version(access) if QUEUE_TYPES[kind] == "classic" else ""
+        return fixes.list_risks(kind, version, len(serving_nodes(access.site)), is_unmirrored=self.queues.home is not None)
+
+    def list_assumptions(self) -> Sequence[str]:
+        """AMQP gives both only on request. Nor are quorum queues a matter of course, unless the project has them."""
+        is_chosen_quorum = self.opt["queue"] == "quorum" and self._project_queues is None
+        return ["publisher confirms", "persistent messages", *(["quorum queues"] if is_chosen_quorum else [])]
+
+    def list_caveats(self) -> Sequence[str]:
+        """Say which of the project's queues the run's do not stand for."""
+        return () if self._project_queues is None else self._project_queues.caveats
 
     def list_overrides(self) -> Sequence[str]:
         """Name the delivery limit of the run's quorum queues, if it replaces the default of RabbitMQ 4 and later."""
@@ -165,6 +209,7 @@ class RabbitMQ(Database):
 
     async def set_up(self, site: Site) -> None:
         """On an attached system, create the queue for the messages that a policy drops."""
+        self.opt = self.settings()  # the servers that a run starts are not surveyed
         node = serving_nodes(site)[0]
         if node.instance is not None:
             async with topology.connect(self.access(node, site, scale_limit(TIDY_TIMEOUT_S))) as connection:

@@ -15,10 +15,10 @@ from typing import Any, ClassVar, TypeVar
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import AckQueue, ErrorTable, Ext, Result
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.targets.rabbitmq.connection import Message, RabbitConnection
 from splitbrain.targets.rabbitmq.contents import QueueContents
-from splitbrain.targets.rabbitmq.topology import QUEUE_PREFIX, dead_letter_queue_name, list_queue_name, new_connection
+from splitbrain.targets.rabbitmq.topology import QUEUE_PREFIX, connect, dead_letter_queue_name, list_queue_name, new_connection
 
 T = TypeVar("T")
 QUEUE_TYPES: Mapping[str, str] = {"quorum": "quorum", "classic": "classic", "mirrored": "classic", "stream": "stream"}
@@ -31,6 +31,7 @@ class QueueRegistry:
     declare_lock     held while a queue is being created
     read_locks       queue -> the lock that a client holds while it reads the whole queue
     requeued_counts  queue -> the number of elements that the last whole read gave back
+    home             the node on which each queue must be created; None if any will do
     """
 
     def __init__(self) -> None:
@@ -38,6 +39,7 @@ class QueueRegistry:
         self.declare_lock = asyncio.Lock()
         self.read_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.requeued_counts: dict[str, int] = {}
+        self.home: Node | None = None
 
 
 class Publisher:
@@ -83,12 +85,19 @@ class Publisher:
                         list_queue = list_queue_name(prefix)
                         await connection.declare(list_queue, "quorum", dead_letters)
                         await connection.publish(list_queue, queue.encode())
-                        await connection.declare(queue, kind, dead_letters)
+                        await self._create_queue(queue, kind, dead_letters)
                         self.queues.known[queue] = None
-            await connection.declare(queue, kind, dead_letters)
+            await connection.declare(queue, kind, dead_letters, is_local=self.queues.home is not None)
         except (Indefinite, TimeoutError) as error:
             raise Definite(f"not sent, the queue does not exist yet: {error}") from error
         self._declared.add(queue)
+
+    async def _create_queue(self, queue: str, kind: str, dead_letters: str) -> None:
+        if self.queues.home is None:
+            await self._connection.declare(queue, kind, dead_letters)
+            return
+        async with connect(self.access._replace(node=self.queues.home)) as connection:
+            await connection.declare(queue, kind, dead_letters, is_local=True)
 
     async def _publish(self, name: str, value: Any) -> None:
         connection, queue = await self._prepare_queue(name)

@@ -36,6 +36,8 @@ MAX_PREFETCH = 65535  # the protocol's limit; without one RabbitMQ stops at 2000
 DELIVERY_LIMIT = 1_000_000  # by default RabbitMQ 4 drops a message after 20 requeues, and each read of a whole queue requeues
 OFFSET_HEADER = "x-stream-offset"
 LIMIT_PATTERN = re.compile(r"(?:NOT_ALLOWED|PRECONDITION_FAILED) - ([ -~]*(?:limit [ -~]*reached|reached [ -~]*(?:limit|maximum))[ -~]*)")
+# Each argument is checked only for its own queue type.
+TYPE_BY_ARGUMENT = {"x-queue-version": "classic", "x-queue-mode": "classic", "x-quorum-initial-group-size": "quorum", "x-max-age": "stream"}
 HEARTBEAT_S = 5  # after two missed heartbeats the server redelivers a client's messages to others
 
 
@@ -108,12 +110,31 @@ class RabbitConnection:
         self.server = {name: _to_text(value) for name, value in self._connection.server_properties.items()}
         return self
 
-    async def declare(self, queue: str, kind: str, dead_letter_queue: str = "") -> None:
-        """Declare a durable queue of this type. If `dead_letter_queue` is given, dropped messages go there, whatever a policy says."""
+    async def declare(self, queue: str, kind: str, dead_letter_queue: str = "", is_local: bool = False) -> None:
+        """Declare a durable queue of this type. If `dead_letter_queue` is given, dropped messages go there, whatever a policy says.
+
+        With `is_local`, a new queue is placed on this node, whatever the server's configuration says.
+        """
         arguments: dict[str, Any] = {"x-queue-type": kind, **({"x-delivery-limit": DELIVERY_LIMIT} if kind == "quorum" else {})}
         if dead_letter_queue and kind != "stream":
             arguments |= {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead_letter_queue}
+        if is_local:
+            locator = "x-queue-master-locator" if self.server["version"].startswith("3.") else "x-queue-leader-locator"
+            arguments[locator] = "client-local"
         await self._call(lambda channel: channel.queue_declare(queue, durable=True, arguments=arguments))
+
+    async def find_default_type(self, queue: str) -> str:
+        """Return the type that a durable queue gets if its client names none. This closes the connection.
+
+        Nothing is created. The declaration has an invalid argument for each type, and the refusal names that of the chosen one.
+        """
+        arguments = dict.fromkeys(TYPE_BY_ARGUMENT, True)  # of the wrong type, since a malformed age crashes the channel
+        try:
+            await self._call(lambda channel: channel.queue_declare(queue, durable=True, arguments=arguments))
+        except Definite as error:
+            return next((kind for argument, kind in TYPE_BY_ARGUMENT.items() if f"'{argument}'" in str(error)), "classic")
+        await self.delete(queue)  # a server that ignores all these arguments has no other type
+        return "classic"
 
     async def find_refusal(self, queue: str) -> str:
         """Return what this user may not do with such a queue, or "". Raise LimitReached if the virtual host allows no further queue.

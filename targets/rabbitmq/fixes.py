@@ -1,20 +1,41 @@
-"""The queue types with which RabbitMQ loses confirmed messages. Clients choose the type when they declare a queue."""
+"""The queue types with which RabbitMQ loses confirmed messages, or stops with one node. Clients choose the type when they declare a queue.
+
+No override sets `default_queue_type`: existing queues would keep their type, and the server would refuse to declare them again.
+https://www.rabbitmq.com/blog/2025/01/17/how-are-the-messages-stored
+"""
 
 from __future__ import annotations
+
+import re
 
 import msgspec
 
 from splitbrain.harness.core.fixes import Risk
-from splitbrain.harness.core.protocols.target import Access
-from splitbrain.targets.database import serving_nodes
+from splitbrain.targets.rabbitmq.project_queues import has_mirroring
 
-USE_QUORUM_QUEUES = "Migrate to new quorum queues (x-queue-type: quorum), since a queue's type cannot be changed"
-CLASSIC_QUEUES = Risk(
+UNSYNCED_SINCE = (3, 13)  # from 4.0 no message is synced, and before that a small one is, by default
+USE_QUORUM_QUEUES = "Have clients declare new quorum queues (x-queue-type: quorum), since a queue's type cannot be changed"
+QUORUM_COST = "a confirm waits for the disks of a majority, and a queue stops without one"
+MIRRORED_QUEUES = Risk(
     ("partition",),
     "the queues are classic, so even with mirrors one side of a partition confirms messages that the other never gets",
     USE_QUORUM_QUEUES,
     ("queue=quorum",),
-    "a confirm waits for the disks of a majority, and a queue stops without one",
+    QUORUM_COST,
+)
+UNSYNCED_QUEUES = Risk(
+    ("power-cut",),
+    "the queues are classic, which confirm messages that are not synced yet, so a power cut loses the latest",
+    USE_QUORUM_QUEUES,
+    ("queue=quorum",),
+    QUORUM_COST,
+)
+UNREPLICATED_QUEUES = Risk(
+    ("outage",),
+    "the queues are classic, so each is on one node, and is down until that node is back",
+    USE_QUORUM_QUEUES,
+    ("queue=quorum",),
+    QUORUM_COST,
 )
 STREAMS = Risk(
     ("power-cut",),
@@ -23,14 +44,28 @@ STREAMS = Risk(
     ("queue=quorum",),
     "a confirm waits for the disks of a majority, and a consumed message cannot be read again",
 )
-RISKS_BY_QUEUE_TYPE = {"classic": CLASSIC_QUEUES, "mirrored": CLASSIC_QUEUES, "stream": STREAMS}
 
 
-async def read_client_risks(access: Access) -> list[Risk]:
-    """Return the risk in the type of the run's queues, if there is one."""
-    risk = RISKS_BY_QUEUE_TYPE.get(access.options["queue"])
-    if risk is None:
+def list_risks(kind: str, version: str, node_count: int, is_unmirrored: bool) -> list[Risk]:
+    """Return the risks of the run's queues. `kind` is the option `queue`, and `is_unmirrored` that no policy mirrors them."""
+    if kind == "quorum":
         return []
-    if len(serving_nodes(access.site)) == 2:
-        risk = msgspec.structs.replace(risk, cost=f"{risk.cost}; a majority of two nodes is both, so add a third")
-    return [risk]
+    risks = [STREAMS] if kind == "stream" else _list_classic_risks(version, node_count, is_unmirrored)
+    return [_fit_cost(risk, node_count) for risk in risks]
+
+
+def _list_classic_risks(version: str, node_count: int, is_unmirrored: bool) -> list[Risk]:
+    release = tuple(map(int, re.findall(r"\d+", version)[:2]))
+    risks = [UNSYNCED_QUEUES] if release >= UNSYNCED_SINCE else []
+    if node_count == 1:
+        return risks
+    may_be_mirrored = has_mirroring(version) and not is_unmirrored
+    return [*risks, MIRRORED_QUEUES if may_be_mirrored else UNREPLICATED_QUEUES]
+
+
+def _fit_cost(risk: Risk, node_count: int) -> Risk:
+    if node_count == 1:
+        return msgspec.structs.replace(risk, cost="each confirm waits for the disk")
+    if node_count == 2:
+        return msgspec.structs.replace(risk, cost=f"{risk.cost}; a majority of two nodes is both, so add a third")
+    return risk

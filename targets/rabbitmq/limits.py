@@ -74,12 +74,12 @@ def add_limits(survey: Survey, state: BrokerState, options: Mapping[str, Any], a
     if any(each["name"] == vhost and each.get("tracing") for each in state.vhosts or ()):
         survey = survey._replace(reaches=("the firehose is on: queues bound to amq.rabbitmq.trace get copies of a run's messages",))
     for kind in (queue_type, "quorum"):  # a run's list of queues is always a quorum queue
-        for policy in _select_policies(state.policies or (), vhost, kind):
+        for policy in select_policies(state.policies or (), vhost, kind):
             if any(key.startswith("federation-upstream") for key in policy["definition"]):
                 harm = "the upstream brokers would get queues that a run cannot remove"
                 return survey._replace(unsafe=f"the policy {policy['name']} would federate a run's queues: {harm}", way_out=POLICY_HINT)
     # At most one of the users' policies applies, and one of the operator's, whose overflow takes precedence.
-    users, operators = (_select_policies(each or (), vhost, queue_type) for each in (state.policies, state.operator_policies))
+    users, operators = (select_policies(each or (), vhost, queue_type) for each in (state.policies, state.operator_policies))
     imposed = {each["definition"]["overflow"] for each in operators if "overflow" in each["definition"]}
     for policy in (*users, *operators):
         rejects = {policy["definition"].get("overflow"), *imposed} <= set(REJECTING.get(queue_type, ()))
@@ -176,7 +176,7 @@ def _has_numbers(member: Mapping[str, Any], *names: str) -> bool:
     return all(isinstance(member.get(name), int) for name in names)
 
 
-def _select_policies(policies: ApiRecords, vhost: str, queue_type: str) -> list[Mapping[str, Any]]:
+def select_policies(policies: ApiRecords, vhost: str, queue_type: str) -> list[Mapping[str, Any]]:
     """Return the policies that may apply to a run's queues: the one with the highest priority, or all candidates if that is uncertain."""
     kind = {"quorum": "quorum_queues", "stream": "streams"}.get(queue_type, "classic_queues")
     candidates, certain_priorities = [], []

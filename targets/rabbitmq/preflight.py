@@ -66,7 +66,7 @@ async def inspect_rabbitmq(site: Site, options: Mapping[str, Any], failover_s: f
     if len({frozenset(each["name"] for each in members) for members in clusters}) > 1:
         message = f"{display_names(nodes)} belong to different clusters"
         raise UsageError(message, "nothing was touched", "select one with --service")
-    managed = [node for node in nodes if node.port("management", 0)][:1] or nodes[:1]
+    managed = _choose_managed_node(nodes)
     answers = await asyncio.gather(
         *(_query_management_api(managed, site, options, path) for path in (QUEUES_PATH, *POLICY_PATHS, *LIMIT_PATHS))
     )
@@ -87,6 +87,21 @@ async def inspect_rabbitmq(site: Site, options: Mapping[str, Any], failover_s: f
     if limit := properties[nodes[0].name].get(QUEUE_LIMIT):
         survey = survey._replace(unsafe=limit, way_out="raise max-queues, or use another virtual host: -o vhost=NAME")
     return add_limits(survey, state, options, MANAGEMENT_HINT if is_by_url(options) else PLUGIN_HINT)
+
+
+def _choose_managed_node(nodes: Sequence[Node]) -> Sequence[Node]:
+    """Return one node, with the management plugin if any has it."""
+    return [node for node in nodes if node.port("management", 0)][:1] or nodes[:1]
+
+
+async def read_queues_and_policies(site: Site, options: Mapping[str, Any]) -> tuple[ApiRecords | None, ApiRecords | None]:
+    """Return the existing queues, and the users' and the operator's policies; None for what the management plugin does not show."""
+    managed = _choose_managed_node(serving_nodes(site))
+    queues, users, operators = await asyncio.gather(
+        *(_query_management_api(managed, site, options, path) for path in (QUEUES_PATH, *POLICY_PATHS))
+    )
+    policies = [*users[0], *operators[0]] if users and operators else None
+    return next(iter(queues), None), policies
 
 
 def _add_members(survey: Survey, members: ApiRecords, nodes: Sequence[Node]) -> Survey:

@@ -20,11 +20,9 @@ from tests.targets.accesses import make_accesses
     [
         ("consul", {"reads": "stale"}),
         ("etcd", {"reads": "serializable"}),
-        ("nats", {"reads": "any"}),
+        ("nats", {"reads": "any", "replicas": 3}),
         ("opensearch", {"reads": "refreshed", "durability": "async"}),
         ("postgres", {"reads": "any", "commit": "mixed"}),
-        ("rabbitmq", {"queue": "classic"}),
-        ("rabbitmq", {"queue": "stream"}),
         ("redis", {"reads": "own", "wait": 1, "topology": "sentinel"}),
         ("zookeeper", {"reads": "local"}),
     ],

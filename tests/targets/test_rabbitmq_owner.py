@@ -209,3 +209,12 @@ def test_an_alarm_ends_a_run_before_its_load():
 
     with run_rabbitmq("vm_memory_high_watermark.absolute = 1MB\n") as port:
         asyncio.run(set_up(f"amqp://127.0.0.1:{port}"))
+
+
+@pytest.mark.parametrize("kind", ["classic", "quorum"])
+async def test_the_default_type_is_found_without_creating_a_queue(broker, kind):
+    with setting(broker, "vhosts/typed", {"default_queue_type": kind, "defaultqueuetype": kind}):  # 3.10 knows only the second
+        target, site = attach("rabbitmq", broker.url().replace("/shop", "/typed"), queue="")
+        await target.survey(site)
+        assert target.opt["queue"] == kind
+        assert broker.api("GET", "queues/typed") == []

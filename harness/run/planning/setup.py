@@ -138,6 +138,7 @@ class Setup(NamedTuple):
         admission = self.plan.admission
         data_nodes = admission.topology.data_nodes if admission.topology is not None else self.plan.nodes
         has_leader = can_name_primary(self.target) and set(admission.roles) != {"member"}  # as in Galera, where all nodes write
+        has_leader |= admission.replicas == 1  # the target may learn only in the run which node that is
         if not has_leader and admission.topology is not None and not admission.topology.has_controllers:
             data_nodes = admission.topology.members  # also storage nodes without clients, as in SeaweedFS
         data_nodes -= len(admission.without_data)
