@@ -178,7 +178,7 @@ class Assessment:
             with isolate_failure("writing fix.yaml", str(folder)):
                 request = self._request
                 parts = [logbook.results[row.part] for row in _list_rows_after_change(logbook)]
-                self._record.override = write_override(folder, request.plan, advised, request.other_options, parts)
+                self._record.override = write_override(folder, request.plan, advised, request.other_options, parts, is_assessment=True)
         results = finish_folder(folder, self._record, logbook.results)
         return RunEnd(folder, results, EXIT_INTERRUPTED if self._record.interrupted else results.exit_code)
 
