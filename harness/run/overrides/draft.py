@@ -14,6 +14,7 @@ import msgspec
 import yaml
 
 from splitbrain.harness.clusters.docker.copies.blueprint import escape_dollars
+from splitbrain.harness.clusters.docker.copies.dependents import list_recreated
 from splitbrain.harness.clusters.docker.launches import ServiceLaunch
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.fix_steps import STEPS_KEY, Step, format_steps
@@ -30,7 +31,7 @@ from splitbrain.harness.run.overrides.kafka import set_in_kafka
 from splitbrain.harness.run.overrides.nats import set_in_jetstream
 from splitbrain.harness.run.overrides.patroni import set_in_patroni
 from splitbrain.harness.run.overrides.project import Project
-from splitbrain.harness.run.overrides.replacement import check_scale, list_recreated
+from splitbrain.harness.run.overrides.replacement import check_scale
 from splitbrain.harness.run.overrides.restart_policy import set_restart_policy
 from splitbrain.harness.run.overrides.services import Service, read_service
 from splitbrain.harness.run.overrides.steps import APPEND_ONLY, Applied, list_steps
@@ -83,7 +84,7 @@ def make_draft(folder: Path, project: Project, storage: Storage, fixes: Sequence
         project.enable(service.name, service.written.get("profiles") or ())
     if project.name:  # a copy was started from the files
         check_scale(project, storage.containers)
-    recreated = list_recreated(project, services)
+    recreated = list_recreated(project.compose, project.model["services"], services)
     containers = {name: count_containers(project.model, storage, name) for name in recreated}
     append_only = {edit.service for fix in fixes for edit in fix.edits if APPEND_ONLY in edit.change.settings}
     losses: list[Loss] = []

@@ -13,8 +13,9 @@ import json
 from collections.abc import Collection
 
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
-from splitbrain.harness.clusters.docker.copies.leaving_out import list_needed_services
+from splitbrain.harness.clusters.docker.copies.dependents import list_recreated
 from splitbrain.harness.clusters.docker.copies.networks import BRIDGE_NAME, make_bridge_prefix
+from splitbrain.harness.clusters.docker.copies.program import Compose
 from splitbrain.harness.clusters.docker.engine import LABEL
 
 CHANGED_LABEL = f"{LABEL}.changed"
@@ -23,15 +24,11 @@ UNCOMPARED_KEYS = ("scale", "pull_policy", "develop")
 UNCOMPARED_SINCE_V2 = ("depends_on",)
 
 
-def list_changed_services(before: Model, after: Model, is_legacy: bool) -> list[str]:
+def list_changed_services(before: Model, after: Model, compose: Compose) -> list[str]:
     """Return the services of both resolved projects whose containers `up` replaces."""
-    shared = [name for name in after["services"] if name in before["services"]]
-    changed = [name for name in shared if _describe(before, name, is_legacy) != _describe(after, name, is_legacy)]
-    for lender in changed:  # it grows meanwhile
-        for name in shared:
-            if name not in changed and any(needed == lender for _, needed in list_needed_services(after["services"][name])):
-                changed.append(name)
-    return changed
+    shared = {name: service for name, service in after["services"].items() if name in before["services"]}
+    edited = [name for name in shared if _describe(before, name, compose.is_legacy) != _describe(after, name, compose.is_legacy)]
+    return list_recreated(compose, shared, edited)
 
 
 def _describe(model: Model, name: str, is_legacy: bool) -> Model:

@@ -53,7 +53,7 @@ def design_change(compose: Compose, source: CopySource, model: Model, isolate: I
     binds, changed_binds = _list_admitted_binds(model, blueprint), _list_admitted_binds(changed_model, changed)
     if binds != changed_binds:
         blueprint, changed = isolate(model, changed_binds), isolate(changed_model, binds)
-    replaced = list_changed_services(model, resolved, compose.is_legacy)
+    replaced = list_changed_services(model, resolved, compose)
     return blueprint, DesignedChange(changed, name, replaced, _narrow_steps(steps, changed.model["services"]))
 
 

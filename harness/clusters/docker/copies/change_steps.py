@@ -23,7 +23,7 @@ from splitbrain.harness.clusters.docker.copies.program import Compose, quote_las
 from splitbrain.harness.clusters.docker.copies.starting import start_services
 from splitbrain.harness.clusters.docker.engine import Engine, format_api_error
 from splitbrain.harness.clusters.docker.exec_command import exec_in_container
-from splitbrain.harness.core.fix_steps import REDIS_PASSWORD, SUBCOMMANDS, Step
+from splitbrain.harness.core.fix_steps import KEEP_CREATED, REDIS_PASSWORD, SUBCOMMANDS, Step
 from splitbrain.harness.core.protocols.copies import Copy, PendingChange
 from splitbrain.harness.core.protocols.recreation import STEP_LIMIT_S
 
@@ -89,7 +89,7 @@ class StepRunner:
                 [f"--file={self._copy.file}", *SUBCOMMANDS[step.kind], "--", *step.services], self._copy.environment, cancel
             )
         if step.kind == "create":
-            self._up_options = ["--no-recreate"]
+            self._up_options = [KEEP_CREATED]
         if completed.code:  # that may be the Engine's fault
             raise StepFailed("it did not finish in time" if cancel.is_set() else quote_last_words(completed), is_certain=False)
 
