@@ -14,6 +14,7 @@ import msgspec
 from splitbrain.harness.check.remedies.fixes import list_companions
 from splitbrain.harness.core.fixes import Change, Fix, Override
 from splitbrain.harness.core.masking import MASK
+from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.restarts import RESTART_PROGRAM
 from splitbrain.harness.run.overrides.command import format_command
 from splitbrain.harness.run.overrides.draft import OVERRIDE_FILE, Draft, Edit, EditedFix, make_draft
@@ -68,6 +69,8 @@ def write_override(
         if not is_assessment:  # only that has the row `apply`
             plan = plan.after_change()
     override.costs = {fix.action: fix.cost for fix, _ in fixes if fix.cost}
+    if not plan.apply:  # that row would be refused
+        plan = msgspec.structs.replace(plan, nemesis=[name for name in plan.nemesis if name != APPLY])
     if override.file or client_options:
         override.command = format_command(plan, client_options, other_options)
     return override

@@ -45,6 +45,7 @@ class ImageSupply:
     say: Say
     data_services: Collection[str] = ()
     _variables: dict[str, str] = field(default_factory=dict, init=False, repr=False)
+    _built: set[str] = field(default_factory=set, init=False)  # the tags, since a pending change needs most of them again
 
     def adopt_original_builds(self, services: Model, original_tags: Mapping[str, Sequence[str]]) -> list[str]:
         """Where we have no build of a service, let it use the image that Compose has built for the original. Return notes."""
@@ -73,8 +74,10 @@ class ImageSupply:
         for tag, name in pulled.items():
             if tag in missing:
                 self._pull(model, name)
-        if outdated := [name for tag, name in builders.items() if tag in missing or not (reuse or offline)]:
+        unbuilt = {tag: name for tag, name in builders.items() if tag not in self._built}
+        if outdated := [name for tag, name in unbuilt.items() if tag in missing or not (reuse or offline)]:
             self._build(model, outdated)
+            self._built.update(unbuilt)
             self._remove_superseded([ids[tag] for tag in builders if ids[tag]])
         for service in model["services"].values():
             service.pop("build", None)

@@ -96,8 +96,9 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
                 check_host_is_outside(engine, form)
             folder = mark_copy(engine, blueprint.id, source.files[0])
             removal.callback(shutil.rmtree, folder, ignore_errors=True)
+            supply = ImageSupply(engine, compose, folder, say, blueprint.data_services)
             for form in forms:
-                _provide_images(ImageSupply(engine, compose, folder, say, form.data_services), form, settings)
+                _provide_images(supply, form, settings)
             copy = _prepare_copy(engine, blueprint, folder, settings.disks, compose.is_legacy)
             if change is not None:
                 copy = prepare_change(engine, copy, blueprint, change, compose.is_legacy)

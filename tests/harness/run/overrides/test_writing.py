@@ -105,6 +105,14 @@ def test_an_assessments_fix_is_rehearsed_after_all_earlier_overrides():
     assert override.command == "splitbrain run --compose compose.yaml,ci.yaml,change.yaml --apply run/fix.yaml"
 
 
+def test_a_fix_of_the_clients_alone_is_tried_on_the_changed_project():
+    plan = Plan("", compose_files=["compose.yaml"], apply="change.yaml", nemesis=["assess", "apply", "power-cut"])
+    part = make_part()
+    part.fixes = [Fix("they do not wait", "Wait", client=True, options=["wait=1"])]
+    override = write_override(Path("run"), plan, [part], is_assessment=True)
+    assert override.command == "splitbrain run --compose compose.yaml,change.yaml --nemesis assess,power-cut -o wait=1"
+
+
 def test_a_run_without_an_assessment_gets_an_override(monkeypatch, capsys):
     plan = Plan("", compose_files=[str(write_compose(Path.cwd(), {"db": {}}))], nemesis=["power"])
     monkeypatch.setattr(single_run, "run_plan", lambda *_: single_run.RunEnd(Path("run"), make_part(), 1))
