@@ -1,8 +1,12 @@
-"""Takes the pictures of report.html that the README and the manual show: a stale read, a cycle and lost writes.
+"""Takes the pictures of report.html that the README and the manual show, and fills in their tables of assessments.
 
-    ./dev bench screenshots [--all FOLDER] [--stale-read RUN] [--cycle RUN] [--lost-writes RUN]
+    ./dev bench screenshots [--all FOLDER] [--stale-read RUN] [--cycle RUN]
+    ./dev bench screenshots --assessment RUN    only the picture and the table of `splitbrain run` on examples/patroni
+    ./dev bench screenshots --tutorial RUN      the same for the tutorial's Redis, which is examples/power-cut
     ./dev bench screenshots --failover RUN      only the two pictures of the failover guide's first run
     ./dev bench screenshots --application RUN   only the picture of the broken pool, for the guide to an application's failover
+
+An assessment is checked again first, so a stored one gets today's wording.
 
 Each picture comes from a real run, which is made unless its folder is given. The pictures go to docs/images/. With --all, whole pages in
 the light, dark and narrow layouts also go to FOLDER. It needs Chromium, and for new runs what `splitbrain doctor` asks for.
@@ -12,6 +16,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import re
 import shutil
 import subprocess
 import sys
@@ -21,32 +26,42 @@ from typing import NamedTuple
 
 from PIL import Image
 
+from splitbrain.harness.check.checking import check_run
+from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.cli.commands.open_command import ensure_report_page
 from splitbrain.harness.cli.commands.show_command import load_or_check_results
+from splitbrain.harness.cli.stored_verdict import format_results
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.summary import choose_headline_anomaly
 
-IMAGES = Path(__file__).resolve().parents[1] / "docs" / "images"
+TOP = Path(__file__).resolve().parents[1]
+IMAGES = TOP / "docs" / "images"
+PAGES_WITH_TABLES = (TOP / "README.md", TOP / "docs" / "getting-started.md")
+THROUGH_FIRST_FINDING = re.compile(r".*?^  finding 1 .*?(?=\n\n|\Z)", re.MULTILINE | re.DOTALL)
 MAX_BYTES, MAX_ATTEMPTS = 150_000, 3
 RUNS = {
     "stale-read": "quorum_store --workload register --nemesis partition -o mode=lww -o r=1 -o w=1 --time-limit 5 --seed 7",
     "cycle": "postgres --nodes 1 --workload list-append -o isolation=repeatable-read --consistency serializable --time-limit 8 --seed 1",
-    "lost-writes": "redis --workload set --nemesis partition --time-limit 20 --seed 1",
 }
 
 
 class Layout(NamedTuple):
-    """A browser window."""
+    """A browser window. With `whole_cards`, its picture ends after the last card that fits."""
 
     width: int
     height: int
     dark: bool = False
+    whole_cards: bool = False
 
 
 FIRST_SCREEN = Layout(1280, 800)
 WITH_FINDING = Layout(1280, 930)
 WITH_NEXT_STEP = Layout(1280, 878)
 WITH_TIMELINE = Layout(1280, 2015)
+ASSESSMENTS = ("assessment", "tutorial")
+ROW_HEIGHT, HEIGHT_WITHOUT_ROWS = 38, 620  # of an assessment's page, down to the end of its first finding
+CARD_GAP = 12
 LAYOUTS = {"light": Layout(1280, 2600), "dark": Layout(1280, 2600, dark=True), "narrow": Layout(390, 3600)}
 MIN_WINDOW_WIDTH = 500  # Chromium opens no narrower window, so a narrower page is shown in a frame
 
@@ -55,8 +70,6 @@ def classify(anomaly: Anomaly | None) -> str:
     """Return the name of the picture that an anomaly illustrates, or ""."""
     if anomaly is None:
         return ""
-    if anomaly.type == "lost-write":
-        return "lost-writes"
     return "stale-read" if anomaly.kind == "stale-read" else "cycle" if anomaly.type.startswith(("G", "lost-update")) else ""
 
 
@@ -86,6 +99,14 @@ def write_report(run: Path, project: Path) -> Path:
         return ensure_report_page(folder).resolve()
 
 
+def crop_to_whole_cards(picture: Image.Image) -> Image.Image:
+    """Return the picture down to its last stripe of plain background."""
+    for bottom in range(picture.height, CARD_GAP, -1):
+        if picture.crop((0, bottom - CARD_GAP, picture.width, bottom)).getcolors(maxcolors=1):
+            return picture.crop((0, 0, picture.width, bottom))
+    return picture
+
+
 def take_screenshot(page: Path, layout: Layout, out: Path) -> None:
     """Save what Chromium shows of a page as a PNG, with fewer colours if it would be too large."""
     with tempfile.TemporaryDirectory() as scratch:
@@ -103,18 +124,37 @@ def take_screenshot(page: Path, layout: Layout, out: Path) -> None:
         shown = frame if layout.width < MIN_WINDOW_WIDTH else page.resolve()
         subprocess.run(["chromium", *options, shown.as_uri()], check=True, capture_output=True, timeout=180)
         picture = Image.open(raw).convert("RGB").crop((0, 0, layout.width, layout.height))
+        if layout.whole_cards:
+            picture = crop_to_whole_cards(picture)
         picture.save(out, optimize=True)
-        if layout in (FIRST_SCREEN, WITH_FINDING, WITH_NEXT_STEP, WITH_TIMELINE) and out.stat().st_size > MAX_BYTES:
+        if layout not in LAYOUTS.values() and out.stat().st_size > MAX_BYTES:
             picture.quantize(256, Image.Quantize.MAXCOVERAGE, kmeans=2, dither=Image.Dither.NONE).save(out, optimize=True)
     print(f"{out}: {out.stat().st_size / 1000:.0f} kB", flush=True)
 
 
 def take_failover_pictures(run: Path) -> None:
-    """Write the first screen of the report for the README, and all of it down to the timeline for the guide."""
+    """Write the first screen of the report for the failover guide, and all of it down to the timeline for the guide to reports."""
     with tempfile.TemporaryDirectory() as project:
         page = write_report(run, Path(project))
         take_screenshot(page, WITH_FINDING, IMAGES / "report-failover.png")
         take_screenshot(page, WITH_TIMELINE, IMAGES / "report-failover-full.png")
+
+
+def show_assessment(name: str, run: Path) -> None:
+    """Write the picture of an assessment, and put its table and first finding between the markers `verdict: NAME` of the pages."""
+    with tempfile.TemporaryDirectory() as scratch:
+        checked = Path(shutil.copytree(run, Path(scratch, run.resolve().name)))
+        _, results = check_run(checked, CheckRequest())
+        verdict = "\n".join(make_report(results).format_summary())
+        if (excerpt := THROUGH_FIRST_FINDING.match(verdict)) is None:
+            sys.exit(f"error: {run} is no assessment with a finding.\nhint: give the folder of a plain `splitbrain run` on a Compose file")
+        (checked / "results.json").write_bytes(format_results(results))
+        page = write_report(checked, Path(scratch))
+        height = HEIGHT_WITHOUT_ROWS + ROW_HEIGHT * len(results.assessment)
+        take_screenshot(page, Layout(FIRST_SCREEN.width, height, whole_cards=True), IMAGES / f"report-{name}.png")
+    block = re.compile(rf"(<!-- verdict: {name} -->\n).*?(<!-- end of verdict -->)", re.DOTALL)
+    for path in PAGES_WITH_TABLES:
+        path.write_text(block.sub(lambda match: f"{match[1]}\n```text\n{excerpt[0]}\n  ...\n```\n\n{match[2]}", path.read_text()))
 
 
 def main() -> int:
@@ -123,11 +163,17 @@ def main() -> int:
     parser.add_argument("--all", type=Path, metavar="FOLDER", help="also write every layout to this folder")
     for name in RUNS:
         parser.add_argument(f"--{name}", dest=name, type=Path, metavar="RUN", help="use this run folder instead of a new run")
+    for name in ASSESSMENTS:
+        parser.add_argument(f"--{name}", type=Path, metavar="RUN", help="take only the picture and the table of this assessment")
     parser.add_argument("--failover", type=Path, metavar="RUN", help="take only the pictures of this run of the failover guide")
     parser.add_argument("--application", type=Path, metavar="RUN", help="take only the picture of this run with a broken pool")
     options = vars(parser.parse_args())
     if shutil.which("chromium") is None:
         sys.exit("error: Chromium is not installed.\nhint: apt-get install chromium")
+    if assessments := [name for name in ASSESSMENTS if options[name]]:
+        for name in assessments:
+            show_assessment(name, options[name])
+        return 0
     if options["failover"]:
         take_failover_pictures(options["failover"])
         return 0

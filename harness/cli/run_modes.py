@@ -9,7 +9,7 @@ from splitbrain.harness.cli.shared_options import COPY, PODS, RECORDING, SSH
 from splitbrain.harness.core.failures import list_failure_names
 
 OVERVIEW_OPTIONS = {  # heading -> the parameters that plain `--help` has under it
-    "Usual options": ("compose", "via", "max_outage", "max_loss", "accept", "nemesis"),
+    "Usual options": ("compose", "via", "max_outage", "max_loss", "apply", "accept", "nemesis"),
     "Other tests": ("target", "schedule", "time_limit", "workload"),
 }
 ALL = "all"

@@ -44,6 +44,8 @@ def describe_preview(preview: Preview) -> Iterator[str]:
     """Yield the lines of `look` about a decision."""
     yield f"default load: the workload {preview.workload}, with {format_count(preview.clients, 'client')}"
     length = f"each once, for at most {preview.limit_s / 60:g} minutes" if preview.is_single_round else f"for {preview.limit_s:g} s"
+    if preview.is_single_round:
+        yield "--nemesis assess plays each ordinary failure alone; in Docker, a run without a target begins with that"
     if preview.episodes:
         yield f"default faults: the episodes of --nemesis default, {length}"
         yield f"episodes, if the cluster supports their faults: {', '.join(preview.episodes)}"
