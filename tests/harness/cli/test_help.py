@@ -91,7 +91,8 @@ def test_run_lists_common_options_first_with_defaults(read_help):
 def test_run_has_the_usual_options_on_its_first_screen_and_then_names_the_modes(read_help, words):
     lines = read_help("run", *words).splitlines()
     assert len(lines) <= 52 and max(map(len, lines)) < 80
-    assert {"--compose", "--max-outage", "--max-loss", "--apply", "--accept", "--nemesis"} <= {line.split()[0] for line in lines[:36] if line}
+    first_screen = {line.split()[0] for line in lines[:36] if line}
+    assert {"--compose", "--max-outage", "--max-loss", "--apply", "--accept", "--nemesis"} <= first_screen
     assert {"--schedule", "--workload"} <= {line.split()[0] for line in lines if line}
     assert [line.split()[0] for line in lines[-len(MODES) - 1 :]] == [*MODES, "all"]
 
