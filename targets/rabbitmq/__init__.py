@@ -164,7 +164,7 @@ class RabbitMQ(Database):
         self._has_delivery_limit = any(not version.startswith("3.") for version in survey.versions.values())
         if self.queues.home is None or len(serving_nodes(site)) == 1:
             return survey
-        return survey._replace(roles={self.queues.home.name: "primary"}, replicas=1, fails_over=False)
+        return survey._replace(roles={self.queues.home.node.name: "primary"}, replicas=1, fails_over=False)
 
     async def _follow_project(self, site: Site) -> None:
         """Give the run's queues the type of the application's."""
@@ -174,7 +174,7 @@ class RabbitMQ(Database):
             found = project_queues.ProjectQueues("classic", nodes[0].name, (project_queues.QUEUES_CHANGED,))
         self._project_queues = found
         self.opt = {**self.opt, "queue": found.kind}
-        self.queues.home = next((node for node in nodes if node.name == found.home), None)
+        self.queues.home = next((self.access(node, site) for node in nodes if node.name == found.home), None)
 
     def settings(self) -> Mapping[str, Any]:
         """Return the options. Until a project's type of queues is known, the usual one stands in for it."""
@@ -186,7 +186,7 @@ class RabbitMQ(Database):
 
     async def primaries(self, site: Site) -> Leaders:
         """Return the node of the run's queues. They never move, so it has that role even while it is down."""
-        return [] if self.queues.home is None else [self.queues.home.name]
+        return [] if self.queues.home is None else [self.queues.home.node.name]
 
     async def read_client_risks(self, access: Access) -> Sequence[Risk]:
         """Return the risks in the type of the run's queues."""

@@ -15,7 +15,7 @@ from typing import Any, ClassVar, TypeVar
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import AckQueue, ErrorTable, Ext, Result
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.rabbitmq.connection import Message, RabbitConnection
 from splitbrain.targets.rabbitmq.contents import QueueContents
 from splitbrain.targets.rabbitmq.topology import QUEUE_PREFIX, connect, dead_letter_queue_name, list_queue_name, new_connection
@@ -31,7 +31,7 @@ class QueueRegistry:
     declare_lock     held while a queue is being created
     read_locks       queue -> the lock that a client holds while it reads the whole queue
     requeued_counts  queue -> the number of elements that the last whole read gave back
-    home             the node on which each queue must be created; None if any will do
+    home             the direct way to the node on which each queue must be created; None if any will do
     """
 
     def __init__(self) -> None:
@@ -39,7 +39,7 @@ class QueueRegistry:
         self.declare_lock = asyncio.Lock()
         self.read_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.requeued_counts: dict[str, int] = {}
-        self.home: Node | None = None
+        self.home: Access | None = None
 
 
 class Publisher:
@@ -93,10 +93,12 @@ class Publisher:
         self._declared.add(queue)
 
     async def _create_queue(self, queue: str, kind: str, dead_letters: str) -> None:
-        if self.queues.home is None:
+        home = self.queues.home
+        if home is None:
             await self._connection.declare(queue, kind, dead_letters)
             return
-        async with connect(self.access._replace(node=self.queues.home)) as connection:
+        # With --via, every address of the client's own site leads to the proxy, which would choose any node.
+        async with connect(self.access._replace(node=home.node, site=home.site)) as connection:
             await connection.declare(queue, kind, dead_letters, is_local=True)
 
     async def _publish(self, name: str, value: Any) -> None:

@@ -61,6 +61,8 @@ def choose_type(default_type: str, queues: ApiRecords) -> ProjectQueues:
     lasting = [queue for queue in queues if _is_lasting(queue)]
     types = {queue["type"] for queue in lasting} or {default_type}
     caveats = [STREAMS_UNTESTED] if "stream" in types else []  # they need other workloads
+    if transient := [queue["name"] for queue in queues if not queue["durable"] and not _is_temporary(queue)]:
+        caveats.append(f"the run's queues are durable, but {transient[0]} is not, so it is lost with its messages when its node restarts")
     if "classic" not in types:
         return ProjectQueues("quorum", caveats=tuple(caveats))
     if "quorum" in types:
@@ -71,10 +73,12 @@ def choose_type(default_type: str, queues: ApiRecords) -> ProjectQueues:
 
 
 def _is_lasting(queue: Mapping[str, Any]) -> bool:
-    """Temporary queues, as for replies, are always classic, and nobody expects them to survive a failure."""
-    if queue["name"].startswith(QUEUE_PREFIX):
-        return False
-    return bool(queue["durable"]) and not queue.get("auto_delete") and not queue.get("exclusive")
+    return bool(queue["durable"]) and not _is_temporary(queue)
+
+
+def _is_temporary(queue: Mapping[str, Any]) -> bool:
+    """Return whether it is a run's, or ends with its consumers, as those for replies do. Nobody expects those to survive a failure."""
+    return bool(queue["name"].startswith(QUEUE_PREFIX) or queue.get("auto_delete") or queue.get("exclusive"))
 
 
 def _place(chosen: ProjectQueues, node: str, policies: ApiRecords, vhost: str) -> ProjectQueues:

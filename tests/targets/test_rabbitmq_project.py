@@ -37,7 +37,7 @@ class Broker:
             return self.default_type
 
         async def declare(queue, kind, dead_letters, is_local=False):
-            self.declarations.append((queue, access.node.name, kind, is_local))
+            self.declarations.append((queue, getattr(access.site, "backend", access.node.name), kind, is_local))
 
         async def accept(*_):
             return ""
@@ -81,7 +81,9 @@ def broker(monkeypatch):
         ("classic", [make_queue("quorum")], "quorum", ""),
         ("quorum", [make_queue("classic")], "classic", ""),
         ("classic", [make_queue("quorum"), make_queue("classic", "mails")], "classic", "mails"),
-        ("quorum", [make_queue("classic", exclusive=True), make_queue("classic", durable=False)], "quorum", ""),
+        ("quorum", [make_queue("classic", exclusive=True), make_queue("classic", durable=False, auto_delete=True)], "quorum", ""),
+        ("quorum", [make_queue("classic", auto_delete=True)], "quorum", ""),
+        ("classic", [make_queue("quorum"), make_queue("classic", "mails", durable=False)], "quorum", "mails"),
         ("quorum", [make_queue("classic", "splitbrain.012345-set")], "quorum", ""),
         ("stream", [], "quorum", "-o queue=stream"),
     ],
@@ -101,9 +103,11 @@ async def test_a_type_that_the_user_gives_is_kept_and_assumed(broker):
     assert await broker.list_mechanisms(target) == []
 
 
-async def test_classic_queues_are_created_on_the_node_that_the_failures_hit(broker):
+@pytest.mark.parametrize("has_proxy", [False, True])
+async def test_classic_queues_are_created_on_the_node_that_the_failures_hit(broker, has_proxy):
     target, survey = await broker.attach()
-    await target.client(target.access(broker.site.nodes[2], broker.site)).enqueue("abc123-set", 1)
+    site = SimpleNamespace(run_id="abc123", backend="n2") if has_proxy else broker.site  # all its addresses lead to that backend
+    await target.client(target.access(broker.site.nodes[2], site)).enqueue("abc123-set", 1)
     first, again = [declaration[1:] for declaration in broker.declarations if declaration[0].endswith("-set")]
     assert [first[0]] == list(await target.primaries(broker.site)) == list(survey.roles)
     assert first[1:] == again[1:] == ("classic", True)

@@ -46,11 +46,11 @@ def hit_controller(layout: Layout, fault: str) -> Step:
 
 def isolate_primary(layout: Layout) -> Step:
     """Return the step that isolates the primary. One that needs no peers notices only that it is cut off from those who use it."""
-    if layout.has_front:
-        return hit_primary(layout, ABSENCE_S, "partition")
     has_peers = layout.data_nodes > 1 or bool(layout.without_data)  # they may forward requests to it
     if layout.is_unreplicated and has_peers:
         return hit_primary(layout, ABSENCE_S, "partition", clients_with="others")
+    if layout.has_front:
+        return hit_primary(layout, ABSENCE_S, "partition")
     return hit_primary(layout, ABSENCE_S, "clients" if layout.data_nodes == 1 else "partition")
 
 

@@ -14,8 +14,8 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.stop import Stop
 
 
-def set_up_failure(failure, target, roles, fails_over=True, **fields):
-    admission = Admission(roles=tuple(roles), fails_over=fails_over, topology=Topology(len(roles), len(roles), False))
+def set_up_failure(failure, target, roles, fails_over=True, replicas=0, **fields):
+    admission = Admission(roles=tuple(roles), fails_over=fails_over, replicas=replicas, topology=Topology(len(roles), len(roles), False))
     plan = Plan(target, "docker", compose_files=["c.yaml"], nemesis=["default"], round_limit=300, failure=failure, **fields)
     plan.admission = admission
     return set_up(plan)
@@ -46,6 +46,15 @@ def test_each_layout(target, roles, fails_over, has_replica, awaits_primary, has
 @pytest.mark.parametrize(("via", "fault"), [("", "clients"), ("proxy", "partition")])
 def test_one_server_is_isolated_from_whoever_uses_it(via, fault):
     assert set_up_failure("primary-isolation", "redis", ["primary"], via=via).design_failure().faults == [fault]
+
+
+@pytest.mark.parametrize("via", ["", "proxy"])
+@pytest.mark.parametrize("target", ["nats", "rabbitmq"])  # the second names its primary only once it has surveyed the project
+def test_the_only_replica_is_isolated_from_its_peers_and_its_users(target, via):
+    setup = set_up_failure("primary-isolation", target, ["server"] * 3, fails_over=False, replicas=1, via=via)
+    (line,) = setup.design_failure().lines
+    assert (line["fault"], line["target"], line["clients_with"]) == ("partition", "primary", "others")
+    assert setup.describe_layout().name_primary() == "the primary"
 
 
 @pytest.mark.parametrize(("force", "is_running", "result"), [(True, False, "injected"), (True, True, "failed"), (False, False, "failed")])
