@@ -28,6 +28,8 @@ async def read_defaults(server: MongoConnection) -> DefaultConcerns:
         return DefaultConcerns()
     reply = await ask_if_allowed(server, {"getDefaultRWConcern": 1})
     level = reply.get("defaultReadConcern", {}).get("level", "local")
+    if level == "available":  # it promises no more than local, and transactions refuse it
+        level = "local"
     concern = reply.get("defaultWriteConcern")
     if concern is None:
         handshake = await server.ask("admin", {"isMaster": 1})
@@ -43,5 +45,9 @@ def compute_implicit_w(handshake: Mapping[str, Any]) -> str:
     """Return the default from MongoDB 5.0: a majority, unless arbiters would make it need every member with data."""
     arbiters = len(handshake.get("arbiters", ()))
     with_data = len(handshake.get("hosts", ())) + len(handshake.get("passives", ()))
-    majority = (with_data + arbiters) // 2 + 1
-    return "1" if arbiters and with_data <= majority else "majority"
+    return "1" if arbiters and with_data <= count_majority(handshake) else "majority"
+
+
+def count_majority(handshake: Mapping[str, Any]) -> int:
+    """Return how many of the members that a handshake lists are a majority."""
+    return sum(len(handshake.get(kind, ())) for kind in ("hosts", "passives", "arbiters")) // 2 + 1

@@ -15,7 +15,7 @@ from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.database import REQUEST_ERRORS
 from splitbrain.targets.memory_limit import SMALLER_CACHE_COST, MemoryBudget
-from splitbrain.targets.mongodb import topology
+from splitbrain.targets.mongodb import concerns, topology
 from splitbrain.targets.mongodb.connection import STANDALONE, ask_if_allowed
 
 PRIMARY_ALONE = Risk(
@@ -45,10 +45,15 @@ async def read_client_risks(access: Access) -> list[Risk]:
         async with topology.connect(topology.omit_login(access)) as connection:
             if connection.role == STANDALONE:
                 return list_standalone_risks(w, has_journal, await connection.ask("admin", {"buildInfo": 1}))
-            rollback = fit_to_members(await connection.ask("admin", {"isMaster": 1}))
+            handshake = await connection.ask("admin", {"isMaster": 1})
+            rollback = fit_to_members(handshake)
     except REQUEST_ERRORS:  # the write concern is a risk whoever the members are
+        handshake = {}
         rollback = msgspec.structs.replace(PRIMARY_ALONE, cost=f"{PRIMARY_ALONE.cost}, to which an arbiter does not count")
     risks = [rollback] if w == "1" else []
+    if w.isdigit() and 1 < int(w) < concerns.count_majority(handshake):
+        says = f"the write concern is w: {w}, which is no majority, so a failover can roll back acknowledged writes"
+        risks.append(msgspec.structs.replace(rollback, says=says))
     if w != "majority" and not has_journal:  # by default, a majority implies the journal
         risks.append(NO_JOURNAL)
     return risks
@@ -77,7 +82,7 @@ def fit_to_members(handshake: Mapping[str, Any]) -> Risk:
     with_data = len(handshake.get("hosts", ())) + len(handshake.get("passives", ()))
     if not arbiters:
         return PRIMARY_ALONE
-    majority = (with_data + arbiters) // 2 + 1
+    majority = concerns.count_majority(handshake)
     if with_data > majority:
         return msgspec.structs.replace(PRIMARY_ALONE, cost=f"each write waits for {majority} of the {with_data} members with data")
     action = f'Replace {"the" if arbiters == 1 else "each"} arbiter by a member with data, and have clients write with w: "majority"'

@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.harness.core.protocols.promise import OBJECTS
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.preparation.decision import decide
@@ -86,9 +87,19 @@ async def test_clients_send_the_default_write_concern(attach, server, sent, assu
     assert (target.list_assumptions(), target.list_overrides(), target.opt["read_concern"]) == (assumed, [], "local")
 
 
-async def test_clients_read_with_the_default_read_concern(attach):
-    target = await attach(Server("8.3.7", THREE_MEMBERS, getDefaultRWConcern={"defaultReadConcern": {"level": "majority"}}))
-    assert target.opt["read_concern"] == "majority"
+@pytest.mark.parametrize(("default", "sent"), [("majority", "majority"), ("local", "local"), ("available", "local")])
+async def test_clients_read_with_the_default_read_concern_which_may_be_stale(attach, default, sent):
+    target = await attach(Server("8.3.7", THREE_MEMBERS, getDefaultRWConcern={"defaultReadConcern": {"level": default}}))
+    assert target.opt["read_concern"] == sent
+    assert target.promise(OBJECTS).model == "eventual-consistency"
+
+
+@pytest.mark.parametrize(("w", "members", "rolls_back"), [(1, "abc", True), (2, "abc", False), (2, "abcde", True), (3, "abcde", False)])
+async def test_a_default_below_the_majority_is_a_risk_in_a_failover(attach, w, members, rolls_back):
+    target = await attach(Server("8.3.7", {"hosts": list(members)}, **set_default(w=w, j=True)))
+    risks = await target.read_client_risks(access_node(target))
+    assert [(risk.mechanisms, risk.options) for risk in risks] == ([(("failover",), ("w=majority",))] if rolls_back else [])
+    assert all(f"w: {w}" in risk.says for risk in risks)
 
 
 async def test_concerns_that_the_user_gives_are_kept_and_assumed(attach):
