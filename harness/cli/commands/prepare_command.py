@@ -8,7 +8,8 @@ from __future__ import annotations
 import sys
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.target import Target, get_failover_time
+from splitbrain.harness.core.primary_support import can_name_primary
+from splitbrain.harness.core.protocols.target import get_failover_time
 
 
 def prepare_command(target: str, cluster: str, options: list[str], kernels: bool, measure: bool = False) -> int:
@@ -38,7 +39,7 @@ def prepare_command(target: str, cluster: str, options: list[str], kernels: bool
             from splitbrain.harness.experiments import failover
             from splitbrain.harness.run.preparation.measured_failover import save_failover_time
 
-            if type(instance).primaries is Target.primaries:
+            if not can_name_primary(instance):
                 way_out = "to change the fault durations, set the failover time in seconds on the run: -o T=2"
                 raise UsageError(f"{instance.name} reports no primary, so there is no failover to measure", way_out=way_out)
             times = failover.measure_failovers(target, cluster, plan.target_options, get_failover_time(instance))

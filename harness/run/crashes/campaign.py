@@ -21,9 +21,9 @@ from msgspec.structs import replace
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.masking import mask_json
 from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.primary_support import can_name_primary
 from splitbrain.harness.core.protocols.maintenance import list_swept_actions
 from splitbrain.harness.core.protocols.points import Call
-from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.sweep import Case, Sweep
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.verdict import Reason
@@ -207,7 +207,7 @@ class Campaign:
     async def _find_roles(self) -> dict[Role, str]:
         """Return a node for each role that is crashed. Without a leader, one node stands for all."""
         runner = self._runner
-        has_leader = len(runner.serving) > 1 and type(runner.target).primaries is not Target.primaries
+        has_leader = len(runner.serving) > 1 and can_name_primary(runner.target)
         wanted: tuple[Role, ...] = ("leader", "follower") if has_leader else ()
         roles = {role: node for role in wanted if (node := await runner.find_node(role))}
         if len(runner.serving) > 1 and not roles:
