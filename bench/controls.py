@@ -16,6 +16,7 @@ from pathlib import Path
 from attached_systems import AttachedSystem
 from evidence_blocks import Row
 from power_pages import LOSING_SYSTEM, format_control_table, meets_control_requirements
+from real_cases import SAFE_MONGODB
 from untuned import VALID, Series, build_parser, select_names
 from validation import TOP
 
@@ -31,7 +32,8 @@ DEFAULT_NEMESIS = ("--nemesis", "default")
 def measure_attached(series: Series, system: AttachedSystem, seed: int, folder: Path) -> Row:
     """Make one run on a Compose project."""
     system.start()
-    figures = series.measure_run(["--compose", system.project.name, *DEFAULT_NEMESIS], seed, folder)
+    options = SAFE_MONGODB if system.project.folder.name == "mongodb" else ()
+    figures = series.measure_run(["--compose", system.project.name, *options, *DEFAULT_NEMESIS], seed, folder)
     if figures["outcome"] != VALID:
         system.remove()
     return {"system": system.project.folder.name, "attached": True, **figures}

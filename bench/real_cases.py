@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 import tomllib
 
 from validation import TOP
@@ -11,6 +12,7 @@ BEFORE = "96977111"  # the last commit whose default run had 30 s of faults
 BUGS, CONTROLS, HUNT = "bugs", "controls", "hunt"
 VERSIONS: dict[str, dict[str, str]] = tomllib.loads((TOP / "bench" / "real_systems" / "versions.toml").read_text())
 ATTACHED_MONGODB = "mongodb-attached"
+SAFE_MONGODB = ("-o", "w=majority", "-o", "read_concern=linearizable")  # with that project's arbiter, the default is w: 1
 
 
 def _build_fixed_line(version: dict[str, str]) -> str:
@@ -22,7 +24,7 @@ def _build_fixed_line(version: dict[str, str]) -> str:
 CASES = {
     BUGS: {name: version["run"] for name, version in VERSIONS.items()},
     CONTROLS: {
-        ATTACHED_MONGODB: "--compose {project}",
+        ATTACHED_MONGODB: f"--compose {{project}} {shlex.join(SAFE_MONGODB)}",
         **{f"{name}-fixed": _build_fixed_line(version) for name, version in VERSIONS.items() if "fixed" in version},
         "consul": "consul",
         "etcd": "etcd",

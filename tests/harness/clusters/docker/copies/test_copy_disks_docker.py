@@ -70,7 +70,7 @@ def write_nats(folder):
     (folder / "nats.conf").write_text(json.dumps(settings, indent=1))
     server = {"image": copies.prepare_image("nats"), "volumes": ["./nats.conf:/nats.conf:ro", "/data"]}
     write_compose(folder, {name: server | {"command": f"nats-server -c /nats.conf -n {name}"} for name in names})
-    return [*SHORT, "--time-limit", "60"]
+    return [*SHORT, "--time-limit", "60", "-o", "replicas=3"]  # a power cut of some nodes could miss the default of one
 
 
 def write_tarantool(folder):
