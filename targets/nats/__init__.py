@@ -12,6 +12,7 @@ Log        stderr
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite
@@ -197,8 +198,9 @@ class Nats(Database):
         return {"step-down": UnsweptAction(topology.step_down)}
 
     def full_disk_actions(self) -> FullDiskActions:
-        """Return large messages."""
-        return FullDiskActions(full_disk.write_ballast)
+        """Return large messages to the load's stream. Another one could be on other servers, and its leader would be a second primary."""
+        kind = streams.WORKLOAD_STREAMS.get(self.planned_load.workload or "set")
+        return FullDiskActions(partial(full_disk.write_ballast, kind)) if kind else FullDiskActions()
 
     async def version(self, access: Access) -> str:
         """Return the version from the server's INFO message."""

@@ -8,7 +8,8 @@ import pytest
 from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.core.protocols.target import Node, PlannedLoad
 from splitbrain.harness.core.target_loading import read_target_options
-from splitbrain.targets.nats import Nats, preflight, streams, topology
+from splitbrain.harness.core.util.user_code import call_hook
+from splitbrain.targets.nats import Nats, full_disk, preflight, streams, topology
 from splitbrain.targets.nats.connection import Refused
 
 
@@ -95,3 +96,13 @@ async def test_the_run_keeps_the_replicas_for_which_its_faults_were_chosen(serve
     servers.target.planned_load = PlannedLoad("set", replicas=1)
     servers.add_stream("orders", 3)
     assert (await servers.set_up())[0] == 1
+
+
+@pytest.mark.parametrize(("workload", "kinds"), [("set", ["messages"]), ("register", ["values"]), ("ack-queue", ["tasks"]), ("watch", [])])
+async def test_ballast_creates_no_second_stream_with_a_leader_of_its_own(servers, monkeypatch, workload, kinds):
+    run_streams = AsyncMock()
+    monkeypatch.setattr(full_disk, "RunStreams", lambda access: run_streams)
+    servers.target.planned_load = PlannedLoad(workload)
+    if press := servers.target.full_disk_actions().press:
+        await call_hook(press, servers.site.accesses(1)[0])
+    assert [call.args[0] for call in run_streams.append_message.await_args_list] == kinds
