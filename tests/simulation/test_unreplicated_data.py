@@ -59,3 +59,18 @@ def test_the_replica_that_restarts_has_the_data(tmp_path, report, spared, replic
     [cost] = [cost for cost in assessment.get_part("replica-restart").results.availability if cost.ops]
     assert replica in cost.fault and spared not in cost.fault
     assert not assessment.rows["replica-restart"].cures  # writes went on
+
+
+def test_a_row_records_what_its_load_took_from_the_project_and_what_it_assumes(tmp_path, report, monkeypatch):
+    set_up = SimulatedStore.set_up
+
+    async def set_up_as_planned(self, site):
+        self.opt = {**self.opt, "copies": self.planned_load.replicas}
+        await set_up(self, site)
+
+    monkeypatch.setattr(SimulatedStore, "options", {**SimulatedStore.options, "copies": sb.Option(3, "", follows_project=True)})
+    monkeypatch.setattr(SimulatedStore, "set_up", set_up_as_planned)
+    monkeypatch.setattr(SimulatedStore, "list_assumptions", lambda self: ["acks=all"])
+    report(replicas=1)
+    tested = assess(tmp_path, UNREPLICATED, "--nemesis", "assess,primary-kill").get_part("primary-kill").results.tested
+    assert (tested["own"], tested["assumes"]) == (["copies=1"], ["acks=all"])

@@ -12,7 +12,7 @@ from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.mongodb import Mongodb, topology
-from splitbrain.targets.mongodb.connection import PRIMARY, STANDALONE, UNAUTHORIZED, Refused
+from splitbrain.targets.mongodb.connection import ARBITER, PRIMARY, STANDALONE, UNAUTHORIZED, Refused
 
 SITE = SimpleNamespace(nodes=[Node("n1", 0)], run_id="abc123")
 THREE_MEMBERS, WITH_ARBITER = {"hosts": ["a", "b", "c"]}, {"hosts": ["a", "b"], "arbiters": ["c"]}
@@ -45,13 +45,17 @@ class Server:
         return {"ok": 1, **self._replies[name]}
 
 
+def plan_target(**options):
+    plan = Plan("mongodb", compose="shop", target_options=options)
+    return Mongodb(read_target_options(Mongodb, decide(Request(plan), Facts(plan)).make_plan().target_options))
+
+
 @pytest.fixture
 def attach(monkeypatch):
     async def attach(server, **options):
         """Return the target of a new plan on the project, once it has read the settings."""
         monkeypatch.setattr(topology, "new_connection", lambda access: server)
-        plan = Plan("mongodb", compose="shop", target_options=options)
-        target = Mongodb(read_target_options(Mongodb, decide(Request(plan), Facts(plan)).make_plan().target_options))
+        target = plan_target(**options)
         await target.read_settings(access_node(target))
         return target
 
@@ -77,6 +81,7 @@ def set_default(**concern):
         (Server("4.4.0", THREE_MEMBERS, getDefaultRWConcern={}), {"w": 1}, []),
         (Server("8.3.7", WITH_ARBITER), {"w": 1}, []),
         (Server("8.3.7", THREE_MEMBERS), {"w": "majority"}, ['w: "majority"']),
+        (Server("8.3.7", {"hosts": list("abcd"), "arbiters": ["e"]}), {"w": "majority"}, ['w: "majority"']),
         (Server("4.2.6", THREE_MEMBERS, replSetGetConfig={"config": {"settings": {"getLastErrorDefaults": {"w": 2}}}}), {"w": 2}, []),
     ],
 )
@@ -131,3 +136,21 @@ async def test_a_sound_replica_set_has_no_risk(attach):
     target = await attach(Server("8.3.7", THREE_MEMBERS, **set_default(w="majority")))
     assert await target.read_client_risks(access_node(target)) == []
     assert not target.explain_write_loss()
+
+
+def test_rows_are_not_planned_for_current_reads_before_the_default_is_known():
+    assert plan_target().promise(OBJECTS).model == "eventual-consistency"
+
+
+async def test_a_given_write_concern_replaces_the_whole_default(attach):
+    target = await attach(Server("8.3.7", THREE_MEMBERS, **set_default(w=2, j=True)), w="1")
+    assert "j" not in target.client(access_node(target)).write_concern
+
+
+async def test_the_defaults_are_read_from_the_primary_and_not_from_an_arbiter(monkeypatch):
+    servers = {"n1": Server("8.3.7", WITH_ARBITER), "n2": Server("8.3.7", WITH_ARBITER, **set_default(w="majority"))}
+    servers["n1"].role = ARBITER
+    monkeypatch.setattr(topology, "new_connection", lambda access: servers[access.node.name])
+    target, site = plan_target(), SimpleNamespace(nodes=[Node("n1", 0), Node("n2", 1)], run_id="abc123")
+    await target.read_settings(target.access(site.nodes[0], site))
+    assert target.opt["w"] == "majority"

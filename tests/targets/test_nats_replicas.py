@@ -65,7 +65,8 @@ def servers(monkeypatch):
 async def test_the_run_gets_the_fewest_replicas_of_any_stream_or_the_default(servers, existing, expected):
     for replicas in existing:
         servers.add_stream(f"orders{replicas}", replicas)
-    assert (await servers.target.survey(servers.site)).replicas == expected
+    survey = await servers.target.survey(servers.site)
+    assert (survey.replicas, survey.fails_over) == (expected, expected > 1)
     replicas, risks = await servers.set_up()
     assert (replicas, servers.target.opt["replicas"]) == (expected, expected)
     assert [(risk.mechanisms, risk.options) for risk in risks] == ([(("outage",), ("replicas=3",))] if expected < 3 else [])

@@ -1,6 +1,7 @@
 """On a Compose project, a run's queues are like the application's. The servers are imitated."""
 
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -12,6 +13,7 @@ from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.rabbitmq import RabbitMQ, client, preflight, topology
+from splitbrain.targets.rabbitmq.connection import RabbitConnection
 
 MEMBERS = [{"name": "rabbit@a", "running": True, "net_ticktime": 60}]
 
@@ -30,7 +32,7 @@ class Broker:
     def __init__(self):
         self.version, self.default_type, self.queues, self.policies = "4.2.5", "classic", [], []
         self.site = SimpleNamespace(nodes=[Node(f"n{at + 1}", at) for at in range(3)], run_id="abc123")
-        self.declarations = []
+        self.declarations, self.operator_policies = [], []
 
     def connect_to(self, access):
         async def find_default_type(queue):
@@ -49,6 +51,7 @@ class Broker:
 
     async def query(self, nodes, site, options, path):
         answers = {preflight.NODES_PATH: MEMBERS, preflight.QUEUES_PATH: self.queues, "/api/policies": self.policies}
+        answers["/api/operator-policies"] = self.operator_policies
         return [] if self.policies is None else [answers.get(path, [])]
 
     async def attach(self, planned_replicas=0, **options):
@@ -111,7 +114,7 @@ async def test_classic_queues_are_created_on_the_node_that_the_failures_hit(brok
     first, again = [declaration[1:] for declaration in broker.declarations if declaration[0].endswith("-set")]
     assert [first[0]] == list(await target.primaries(broker.site)) == list(survey.roles)
     assert first[1:] == again[1:] == ("classic", True)
-    assert (survey.replicas, can_name_primary(target)) == (1, True)
+    assert (survey.replicas, survey.fails_over, can_name_primary(target)) == (1, False, True)
 
 
 @pytest.mark.parametrize(
@@ -151,3 +154,37 @@ async def test_a_run_keeps_the_queues_for_which_its_faults_were_chosen(broker):
     broker.queues = [make_queue("quorum")]
     target, survey = await broker.attach(planned_replicas=1)
     assert (target.opt["queue"], survey.replicas, len(target.list_caveats())) == ("classic", 1, 1)
+
+
+async def test_an_operators_policy_mirrors_queues_too(broker):
+    broker.version, broker.operator_policies = "3.12.14", [make_policy("^", {"ha-mode": "all"})]
+    _, survey = await broker.attach()
+    assert survey.replicas == 0
+
+
+def open_connection(version, queue_declare):
+    connection = RabbitConnection(("rabbit", 5672), {}, 5.0)
+    connection.server, connection._channel = {"version": version}, SimpleNamespace(is_closed=False, queue_declare=queue_declare)
+    return connection
+
+
+@pytest.mark.parametrize(("version", "locator"), [("3.13.7", "x-queue-master-locator"), ("4.2.5", "x-queue-leader-locator")])
+async def test_a_local_queue_overrides_the_servers_choice_of_a_node(version, locator):
+    declare = AsyncMock()
+    await open_connection(version, declare).declare("splitbrain.q", "classic", is_local=True)
+    assert declare.await_args.kwargs["arguments"] == {"x-queue-type": "classic", locator: "client-local"}
+
+
+class ChannelPreconditionFailed(Exception):
+    pass
+
+
+@pytest.mark.parametrize(
+    ("checked", "kind"), [("x-queue-mode", "classic"), ("x-quorum-initial-group-size", "quorum"), ("x-max-age", "stream")]
+)
+async def test_the_argument_that_the_server_refuses_shows_its_default_type(checked, kind):
+    async def declare(queue, durable, arguments):
+        assert "x-queue-type" not in arguments and checked in arguments
+        raise ChannelPreconditionFailed(f"PRECONDITION_FAILED - invalid arg '{checked}' for queue '{queue}' in vhost '/'")
+
+    assert await open_connection("4.2.5", declare).find_default_type("splitbrain.check") == kind
