@@ -19,6 +19,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.overload import describe_overload
+from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.verdict import CUT_SHORT, SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, AssessmentRecord, Part, locate_part, read_assessment
@@ -67,7 +68,8 @@ def judge_assessment(folder: Path, record: AssessmentRecord, parts: Mapping[str,
         own = parts.get(part.folder)
         if own is not None and _has_row(part, own):
             row = judge_row(part, own, part.service in caches, record.accepted)
-            if row.lost == 0 and part.service not in caches:
+            has_old_settings = part.failure == APPLY  # its advice could be what the override has just done
+            if row.lost == 0 and part.service not in caches and not has_old_settings:
                 row.risks = _list_risks(folder, part, own)
             rows.append(row)
         else:

@@ -122,6 +122,8 @@ def await_health(service: Service, is_overdue: bool = False) -> str:
     if before is None or not before.answered:  # each run surveys it in its own process, once it is ready
         return ""
     plan = get_faulted_plan(service.decide().make_plan())
+    if plan.apply and not plan.service:  # the override may have added another system of this kind
+        plan = replace(plan, service=list(dict.fromkeys(row.service for row in before.nodes)))
     deadline = clock.monotonic() + scale_limit(HEALTH_WAIT_S) + (before.failover_s or 0.0)
     while True:
         try:
