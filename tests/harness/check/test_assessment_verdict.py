@@ -141,7 +141,7 @@ def test_a_line_accepts_no_other_type_or_failure(weak, dropped):
     line = lines.pop(dropped)
     results = judge(weak, "\n".join([*lines, line.replace(" in db", " in other")]))
     assert results.valid is False
-    assert get_accept_lines(results).splitlines()[:-1] == [line]
+    assert [each for each in get_accept_lines(results).splitlines() if not each.startswith("#")] == [line]
     assert len(results.assessed.unused) == 1
 
 

@@ -180,7 +180,7 @@ def test_help_has_three_spellings(capsys, lines):
 
 def test_a_printed_command_and_a_replay_from_another_folder_have_the_same_source(parse):
     plan = parse("run redis -f compose.yaml --env-file ci.env --env-file db/ci.env --project-directory .")
-    printed = [word for option in plan.compose_options.items() for word in option]
+    printed = [word for option, value in plan.compose_options.items() if value for word in (option, value)]
     assert parse(shlex.join(["run", *printed])).copy_source == plan.copy_source
     Path("src/events.jsonl").touch()
     store_plan(plan, Path("src/plan.toml"))

@@ -70,7 +70,9 @@ def system(tmp_path, monkeypatch):
 
     def open_project(attach):
         seen = {"n1": Container(name="db", processes=(("postgres",),), ports=(5432,), started=fake.started)}
-        return contextlib.nullcontext(SimpleNamespace(seen=seen, nodes=[Node("n1", 0, label="db")], left_out=(), site=succeed))
+        nodes = [Node("n1", 0, label="db")]
+        site = SimpleNamespace(nodes=nodes)
+        return contextlib.nullcontext(SimpleNamespace(seen=seen, nodes=nodes, left_out=(), site=lambda *_: succeed_with(site)))
 
     def run(*words):
         with contextlib.suppress(AdmittedError):

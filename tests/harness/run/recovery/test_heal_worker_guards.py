@@ -60,7 +60,7 @@ async def test_faults_are_lifted_once_and_only_the_second_op_waits_for_the_nodes
         (LostError("the agent is gone"), "the agent is gone"),
         (SetupError("n1 does not start", way_out="read its log"), "n1 does not start."),
         (OSError("a broken pipe\nin line 1\nin line 2"), "a broken pipe"),
-        (TimeoutError(), "TimeoutError"),
+        (TimeoutError(), "no answer in time"),
     ],
 )
 async def test_a_heal_that_raises_has_failed_through_our_own_fault(error, why):
