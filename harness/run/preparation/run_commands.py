@@ -79,7 +79,13 @@ def narrow_selection(plan: Plan, system: SystemReport, project: ProjectReport) -
 def format_draft_command(plan: Plan) -> str:
     """Return the command that drafts scenarios for the project's application."""
     name = re.sub(r"[^\w-]", "", plan.compose or plan.namespace).lstrip("-") or "scenarios"
-    return shlex.join(["splitbrain", "look", *list_project_options(plan), "--write", f"{name}.toml"])
+    return format_look_command(plan, "--write", f"{name}.toml")
+
+
+def format_look_command(plan: Plan, *options: str) -> str:
+    """Return the `look` command for the plan's containers. It shows the unchanged project, since only `run` has --apply."""
+    unchanged = msgspec.structs.replace(plan, apply="")
+    return shlex.join(["splitbrain", "look", *list_project_options(unchanged), *options])
 
 
 def format_run_command(plan: Plan, system: SystemReport, other_options: Sequence[str] = ()) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 
 import msgspec
@@ -14,9 +13,9 @@ from splitbrain.harness.run.preparation.facts import PROJECT_HINT, Facts
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import (
     format_draft_command,
+    format_look_command,
     format_named_assessment_command,
     format_run_command,
-    list_project_options,
     narrow_selection,
 )
 from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport
@@ -43,7 +42,7 @@ def select_system(request: Request, facts: Facts) -> SystemReport | None:
     format_command = format_named_assessment_command if request.implies_assessment else format_run_command
     commands = [format_command(narrow_selection(plan, each, project), each, request.other_options) for each in project.systems]
     if (cluster := find_main_unknown_cluster(project)) is not None:
-        look = shlex.join(["splitbrain", "look", *list_project_options(plan)])
+        look = format_look_command(plan)
         describe = f"describe it in a system file, for which `{look}` prints a draft (docs/guides/any-system.md)"
         sides = " or ".join(system.system for system in project.systems)
         problem = f"the project's cluster, {cluster.title}, is of a system that Splitbrain does not know"

@@ -15,6 +15,8 @@ from splitbrain.harness.core import fault_gate, registry
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.experiments.assessment.playing import Assessment
 from splitbrain.harness.run.preparation import facts
+from splitbrain.harness.run.preparation.run_commands import format_draft_command, format_look_command
+from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.redis import Redis
 from tests.harness.gated_project import IN_MEMORY, imitate_project
 
@@ -95,3 +97,11 @@ def test_workloads_and_episodes_are_listed_only_on_request_but_dangers_always(pr
     for name in ("fenced-mutex", "isolate-primary"):
         assert name in detailed and name not in brief
     assert "its keys are only in memory" in brief
+
+
+@pytest.mark.parametrize("format_command", [format_look_command, format_draft_command])
+def test_look_accepts_the_command_that_a_rehearsal_suggests(project, monkeypatch, format_command):
+    monkeypatch.setattr(look_command, "look_command", lambda plan, *_: project.plans.append(plan))
+    rehearsal = Plan("etcd", compose_files=[str(Path("cluster.yaml").resolve())], apply="fix.yaml")
+    main(shlex.split(format_command(rehearsal))[1:])
+    assert [plan.compose_files for plan in project.plans] == [rehearsal.compose_files]
