@@ -3,13 +3,20 @@
 import json
 import shlex
 import tomllib
+from pathlib import Path
 
 import pytest
 
 import splitbrain as sb
+from splitbrain.harness.cli.commands import search_command
 from splitbrain.harness.cli.main import main
+from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.applying import CHANGE_DOUBT, LOGIN_REMOVED
 from splitbrain.harness.core.util import clock
+from splitbrain.harness.experiments.assessment import parts
+from splitbrain.harness.experiments.assessment.change import adopt_changed_record
+from splitbrain.harness.experiments.assessment.stage import Stage
+from splitbrain.harness.store.assessment import AssessedService, AssessmentRecord
 from testkit.simulation.applying import BREAKS, EFFECT_KEY, EMPTYING, ERASES, KEEPS
 from testkit.simulation.clock import VirtualClock
 from testkit.simulation.cluster import STORE_KEY
@@ -75,6 +82,55 @@ def test_a_replay_applies_the_override_again(tmp_path):
     replayed = json.loads((tmp_path / "store/latest/results.json").read_text())
     assert replayed["path"] != str(first.folder)
     assert replayed["tested"]["applied"]["emptied"]
+
+
+def test_a_replay_that_never_applies_the_override_gives_no_verdict(tmp_path):
+    part = apply(tmp_path, SINGLE, ERASES, "apply").get_part("apply")
+    (tmp_path / "kill.toml").write_text('[[line]]\nfault = "kill"\ntarget = "n1"\nat = 1\nfor = 1\n')
+    with clock.use(VirtualClock()):
+        assert main(["run", str(part.folder), "--schedule", str(tmp_path / "kill.toml"), "--time-limit", "5", "--no-html"]) == 2
+
+
+def test_repeats_do_not_ignore_an_override(tmp_path, capsys):
+    weak = run(tmp_path, Store(nodes=1, syncs=False), "--nemesis", "assess,power-cut")
+    (tmp_path / "change.yaml").write_text(json.dumps({EFFECT_KEY: KEEPS, STORE_KEY: {"syncs": True}}))
+    with clock.use(VirtualClock()):
+        assert main(["run", str(weak.folder), "--repeat", "1", "--apply", str(tmp_path / "change.yaml")]) == 254
+    assert "--apply needs an assessment" in capsys.readouterr().err
+
+
+def test_a_search_of_the_stored_plan_is_one_of_the_changed_project(tmp_path, monkeypatch):
+    def build_and_stop(*given):
+        searched.append(build(*given))
+        raise UsageError("far enough")
+
+    searched, build = [], search_command._build_plan
+    monkeypatch.setattr(search_command, "_build_plan", build_and_stop)
+    main(["search", str(apply(tmp_path, SINGLE, KEEPS, "apply").folder / "plan.toml")])
+    assert [(plan.apply, Path(plan.compose_files[-1]).name) for plan in searched] == [("", "change.yaml")]
+
+
+def test_an_override_that_cannot_be_rehearsed_is_not_valid(tmp_path, monkeypatch):
+    monkeypatch.setattr(parts, "explain_omission", lambda failure, _: "the clients cannot follow" if failure.name == "apply" else "")
+    assessment = apply(tmp_path, SINGLE, ERASES, "primary-kill")
+    assert (assessment.exit_code, assessment.rows["primary-kill"].valid) == (2, True)
+
+
+@pytest.mark.parametrize("rows", ["primary-kill", "primary-crash", "apply,default"])  # without a policy, there is no row primary-crash
+def test_a_changed_project_that_does_not_start_afresh_is_not_valid(tmp_path, monkeypatch, rows):
+    def fail(_):
+        raise SetupError("its first start fails")
+
+    monkeypatch.setattr(Stage, "apply_change", fail)
+    assessment = apply(tmp_path, Store(nodes=1, restart="no"), KEEPS, rows)
+    assert (assessment.exit_code, assessment.rows["apply"].valid) == (2, True)
+    assert "its first start fails" in " ".join(assessment.printed.split())
+
+
+def test_a_store_is_not_excused_as_a_cache_once_the_override_has_taken_its_volume():
+    record = AssessmentRecord([AssessedService("db", "Redis", 1, "")], [])
+    adopt_changed_record(record, AssessmentRecord([AssessedService("db", "Redis", 1, "it has no mount")], []))
+    assert [service.cache for service in record.services] == [""]
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,14 @@ import msgspec
 from splitbrain.harness.check.restarts.left_down import Events
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.fixes import Fix
-from splitbrain.harness.core.protocols.applying import CHANGE_DOUBT, LOGIN_REMOVED, STEP_FAILED, AppliedChange, read_applied_change
+from splitbrain.harness.core.protocols.applying import (
+    CHANGE_DOUBT,
+    CHANGE_PENDING,
+    LOGIN_REMOVED,
+    STEP_FAILED,
+    AppliedChange,
+    read_applied_change,
+)
 from splitbrain.harness.core.protocols.node_changes import CONTAINER_REMOVED
 from splitbrain.harness.core.util.node_labels import find_nodes_event
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
@@ -30,6 +37,9 @@ def judge_applied_change(events: Events, verdicts: dict[str, Verdict]) -> dict[s
         withheld = {name: Verdict("unknown", reasons=reasons, facts=each.facts, at_end=each.at_end) for name, each in failed.items()}
         return verdicts | withheld | {CHECKER: Verdict("unknown", reasons=reasons)}
     change = read_applied_change(events)
+    if change is None and any(event["event"] == CHANGE_PENDING for event in events):
+        reason = Reason(CHANGE_PENDING, "the override of --apply was never applied", "so this run has tested only the unchanged project")
+        return verdicts | {CHECKER: Verdict("unknown", reasons=[reason])}
     if change is None:
         return verdicts
     anomalies = list(_list_anomalies(change, events))

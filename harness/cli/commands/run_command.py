@@ -28,6 +28,7 @@ from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, Us
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.assessment.playing import Assessment
+from splitbrain.harness.experiments.assessment.wishes import refuse_override
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.preparation.consent import obtain_consent
 from splitbrain.harness.run.preparation.copies import provide_copy
@@ -109,6 +110,7 @@ def _separate_urls(options: Mapping[str, Any], explicit: set[str]) -> tuple[Mapp
 def prepare_run(options: Mapping[str, Any], explicit: set[str], resources: ExitStack) -> tuple[Decision, bool]:
     """Return the decision, and whether the commands in its schedule may run. A copy lasts as long as `resources`."""
     request, commands_allowed = _make_request(options, explicit)
+    refuse_override(request.plan)
     decision = decide(request, resources.enter_context(open_system(request)))
     obtain_consent(decision)
     if is_system_file(request.plan.target):

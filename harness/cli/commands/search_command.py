@@ -242,7 +242,7 @@ def _build_plan(plan_options: Mapping[str, Any], options: SearchOptions) -> Plan
         raise UsageError("a search makes hundreds of runs, so it does not take a run by URL", way_out=hint)
     validate_plan(plan)
     settle_project_files(plan, "search")
-    return plan
+    return plan.after_change()  # a search has its own schedules, none of which applies an override
 
 
 def _store_search_plan(plan: Plan, folder: Path) -> Plan:

@@ -2,7 +2,8 @@
 
 A cluster emits the event `change-applied`, with the fields of `AppliedChange`, and `not-recovered` for each service that did not come
 back. `change-doubt` (`says`) means that the run itself may be why the changed project did not work. `login-removed` (`node`) means that a
-server, which had refused clients without a login, now serves them.
+server, which had refused clients without a login, now serves them. `change-pending` means that the run has begun on a
+copy that has yet to get its override.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ import msgspec
 from splitbrain.harness.core.protocols.fault_backend import Evidence
 
 APPLY = "apply"  # the row of an assessment
-CHANGE_APPLIED, CHANGE_DOUBT = "change-applied", "change-doubt"
+CHANGE_PENDING, CHANGE_APPLIED, CHANGE_DOUBT = "change-pending", "change-applied", "change-doubt"
 LOGIN_REMOVED, STEP_FAILED = "login-removed", "step-failed"  # types of anomalies
 
 

@@ -9,13 +9,38 @@ from msgspec.structs import replace
 from splitbrain.harness.check.assessed_row import NOT_RECOVERED
 from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.experiments.assessment.episodes import SAYS
 from splitbrain.harness.experiments.assessment.logbook import Logbook
-from splitbrain.harness.store.assessment import AssessedService, AssessmentRecord, Part
+from splitbrain.harness.experiments.assessment.parts import NOT_REACHED
+from splitbrain.harness.experiments.assessment.wishes import explain_unwanted, list_failures
+from splitbrain.harness.run.preparation.request import Request
+from splitbrain.harness.store.assessment import EPISODES, AssessedService, AssessmentRecord, Part
+
+APPLYING_FAULT = "compose_down"
 
 
 def list_waiting_changes(logbook: Logbook) -> list[Part]:
     """Return the rows `apply` that have yet to be played."""
     return [part for part in logbook.list_waiting() if part.failure == APPLY]
+
+
+def miss_omitted_changes(request: Request, record: AssessmentRecord) -> None:
+    """Let a row `apply` that cannot be played keep the assessment from being valid, since the user has asked for that very row."""
+    if {APPLY, APPLYING_FAULT}.isdisjoint(request.plan.excluded_faults):
+        for part in record.parts:
+            if part.failure == APPLY and part.not_played:
+                part.is_missing = True
+
+
+def await_changed_rows(request: Request, logbook: Logbook) -> None:
+    """Let something wait for the changed project, so that it is missed if that fails to start. No wanted row may apply to the old one."""
+    if logbook.list_waiting():
+        return
+    unwanted = {APPLY, *(failure.name for failure in list_failures(request.plan) if explain_unwanted(request, failure))}
+    wanted = [part for part in logbook.record.parts if part.failure not in unwanted]
+    episodes = [Part(service.name, EPISODES, SAYS) for service in logbook.record.services]
+    for part in wanted or episodes:
+        logbook.update(replace(part, not_played=NOT_REACHED, is_missing=True))
 
 
 def explain_failed_start(logbook: Logbook) -> str:

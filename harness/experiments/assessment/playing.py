@@ -16,7 +16,13 @@ from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.util.hangup import defer_hangup
 from splitbrain.harness.core.util.interrupts import defer_first_interrupt, interrupt_on_sigterm
 from splitbrain.harness.core.util.live_runs import mark_run_as_live
-from splitbrain.harness.experiments.assessment.change import adopt_changed_record, explain_failed_start, list_waiting_changes
+from splitbrain.harness.experiments.assessment.change import (
+    adopt_changed_record,
+    await_changed_rows,
+    explain_failed_start,
+    list_waiting_changes,
+    miss_omitted_changes,
+)
 from splitbrain.harness.experiments.assessment.episodes import play_episodes
 from splitbrain.harness.experiments.assessment.logbook import Logbook
 from splitbrain.harness.experiments.assessment.order import choose_next_row
@@ -131,9 +137,11 @@ class Assessment:
             if why := explain_failed_start(logbook):
                 logbook.give_up(why)
                 return False
+        miss_omitted_changes(self._request, self._record)
         if logbook.has_stopped or logbook.failed_run is not None or not wants_changed_project(self._request):
             logbook.give_up(f"the run of {APPLY} ended without a verdict")  # in the other cases, no row is waiting
             return False
+        await_changed_rows(self._request, logbook)
         self._stage.apply_change()
         self._request, changed = self._stage.request, AssessmentRecord([], [])
         self._admit_services(changed)

@@ -57,11 +57,16 @@ def refuse_row_options(request: Request) -> None:
     hint = f"leave it out, or use {ASSESS_OPTION} without --schedule and --time-limit"
     if "accept" in request.explicit:
         raise UsageError("--accept applies only to an assessment and to recorded requests", way_out=hint)
-    if request.plan.apply and request.plan.failure != APPLY:  # that is the replay of its row
-        files = shlex.join(word for file in request.plan.after_change().compose_files for word in ("-f", os.path.relpath(file)))
-        raise UsageError("--apply needs an assessment", way_out=f"use {ASSESS_OPTION}; or test only the changed project: {files}")
+    refuse_override(request.plan)
     if request.jobs not in (None, 1):
         raise UsageError("--jobs applies only to the rows of an assessment", way_out=hint)
+
+
+def refuse_override(plan: Plan) -> None:
+    """Raise UsageError if a run that is no assessment has --apply, which it would never apply."""
+    if plan.apply and plan.failure != APPLY:  # that is the replay of its row
+        files = shlex.join(word for file in plan.after_change().compose_files for word in ("-f", os.path.relpath(file)))
+        raise UsageError("--apply needs an assessment", way_out=f"test only the changed project: {files}; or use {ASSESS_OPTION}")
 
 
 def may_assess(request: Request) -> bool:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
+from splitbrain.harness.core.protocols.applying import CHANGE_PENDING
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.run.applications.application import Application
@@ -158,5 +159,6 @@ def _set_up_after_recreation(inputs: LoadInputs, loaded: Running, clients: Clien
 
     recreator.after_up = after_up
     if (applier := inputs.running.cluster.applier) is not None:
+        inputs.events.emit(CHANGE_PENDING, {})
         applier.follower = ChangedSystem(inputs.setup.plan, inputs.running, inputs.events, second_set_up, clients.forget_sessions)
     inputs.events.listeners.append(second_set_up.on_event)

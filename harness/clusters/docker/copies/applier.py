@@ -17,7 +17,7 @@ import msgspec
 from docker.errors import APIError
 
 from splitbrain.harness.clusters.detection import detect_instances
-from splitbrain.harness.clusters.docker.copies.change_data import DataFolders, explain_emptying
+from splitbrain.harness.clusters.docker.copies.change_data import DataFolders, explain_emptying, list_kept_additions
 from splitbrain.harness.clusters.docker.copies.change_steps import Inspection, StepFailed, StepRunner, get_service, inspect_copy
 from splitbrain.harness.clusters.docker.copies.change_waiting import ChangeWait
 from splitbrain.harness.clusters.docker.copies.evidence import register_copy_secrets
@@ -31,6 +31,7 @@ from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.roster import ChangingCluster, Roster
 from splitbrain.harness.core.errors import SplitbrainError, Unsupported
 from splitbrain.harness.core.fix_steps import REDIS_PASSWORD, Step
+from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.applying import CHANGE_APPLIED, CHANGE_DOUBT, AppliedChange, ChangeFollower
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.fault_backend import Evidence, UndoEvidence
@@ -115,6 +116,8 @@ class CopyApplier:
         await self._calls.call("following the new containers", self._containers.events.catch_up)
         change = await self._calls.call("inspecting the copy", partial(self._describe_change, waiting))
         self._emit(CHANGE_APPLIED, msgspec.to_builtins(change))
+        if kept := await self._calls.call("inspecting the copy", self._describe_kept_addition):
+            self._doubt(kept)
         if self._cluster.is_hurried:
             self._doubt("the run was interrupted")
             return
@@ -177,11 +180,19 @@ class CopyApplier:
                 continue
             if why := explain_emptying(self._data_before[name], now, self._copy.disks["backings"][service]):
                 change.emptied[service] = why
-        # Compose has its own reasons to replace a container, and has then handed on the volumes that only the copy has.
-        for service in set(change.recreated).difference(self._change.replaced) & self._list_tested_services():
-            if self._copy.disks["added"].get(service):
-                self._doubt(f"Compose also replaced {service}, whose data outside volumes only the copy has kept")
         return change
+
+    def _describe_kept_addition(self) -> str:
+        """Return which data a new container of the tested system has, although the original's would not; or ""."""
+        for new in inspect_copy(self._engine, self._copy):
+            service = get_service(new)
+            if service not in self._list_tested_services():
+                continue
+            added = self._copy.disks["added"].get(service, ())
+            replaced = [old for old in self._before if get_service(old) == service and old["Id"] != new["Id"]]
+            if kept := [point for old in replaced for point in list_kept_additions(old, new, added)]:
+                return f"Compose handed on a volume that only the copy has, whereas the original would lose {kept[0]} in {service}"
+        return ""
 
     def _list_members(self) -> list[Node]:
         return [node for node in self._cluster.nodes if node.name not in self._cluster.apart]
@@ -204,6 +215,7 @@ class CopyApplier:
         if target.name == REDIS and service in self._list_tested_services():
             return str(target.opt["password"])
         if exported := os.environ.get(REDIS_PASSWORD):
+            register_secrets([exported])  # a step may print it
             return exported
         seen = inspect_containers(self._engine, [Node(service, 0, service, container["Name"].lstrip("/"))])
         logins = [login for instance in detect_instances(load_target_class(REDIS), seen).values() for login in instance.logins]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.attached.data_folders import is_within
@@ -37,6 +37,15 @@ def explain_emptying(old: DataFolders, new: DataFolders, backings: Mapping[str, 
     if _find_mount(new.container, folder) is None:
         return f"the mount at {point} was not handed on"
     return f"{folder} is now in another volume or folder"
+
+
+def list_kept_additions(old: Inspection, new: Inspection, added: Collection[str]) -> list[str]:
+    """Return those mount points of volumes that only the copy has whose volumes the new container has got from the old one.
+
+    Compose hands one on if the new image has a VOLUME there, or the file an anonymous volume. In the original, that would start empty.
+    """
+    held = {mount.get("Name") for mount in new["Mounts"]}
+    return [mount["Destination"] for mount in old["Mounts"] if mount["Destination"] in added and mount["Name"] in held]
 
 
 def _find_mount(container: Inspection, folder: str) -> Inspection | None:

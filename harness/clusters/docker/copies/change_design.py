@@ -20,7 +20,7 @@ from splitbrain.harness.clusters.docker.engine import LABEL
 
 CHANGED_LABEL = f"{LABEL}.changed"
 # Compose replaces no container for these.
-UNCOMPARED_KEYS = ("scale", "pull_policy", "develop")
+UNCOMPARED_KEYS = ("scale", "pull_policy")
 UNCOMPARED_SINCE_V2 = ("depends_on",)
 
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from splitbrain.harness.clusters.docker.copies.binds import Bind, list_binds
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
 from splitbrain.harness.clusters.docker.copies.change_design import align_volume_keys, list_changed_services, merge_change
-from splitbrain.harness.clusters.docker.copies.change_file import check_change, read_steps
+from splitbrain.harness.clusters.docker.copies.change_file import NOT_STARTED, check_change, read_steps
 from splitbrain.harness.clusters.docker.copies.filling import fill_private_copies
 from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
 from splitbrain.harness.clusters.docker.copies.program import Compose
@@ -54,7 +54,27 @@ def design_change(compose: Compose, source: CopySource, model: Model, isolate: I
     if binds != changed_binds:
         blueprint, changed = isolate(model, changed_binds), isolate(changed_model, binds)
     replaced = list_changed_services(model, resolved, compose)
-    return blueprint, DesignedChange(changed, name, replaced, _narrow_steps(steps, changed.model["services"]))
+    change = DesignedChange(changed, name, replaced, _narrow_steps(steps, changed.model["services"]))
+    _check_copy_is_concerned(model, resolved, change, steps)
+    _forget_outdated_builds(model, resolved, blueprint, changed)
+    return blueprint, change
+
+
+def _check_copy_is_concerned(before: Model, after: Model, change: DesignedChange, steps: Sequence[Step]) -> None:
+    """Raise UsageError if the override concerns only services that the copy leaves out. Its row could not fail."""
+    edited = [name for name, service in after["services"].items() if service != before["services"].get(name)]
+    concerned = sorted({*edited, *change.replaced, *(name for step in steps for name in step.services)})
+    if concerned and change.blueprint.model["services"].keys().isdisjoint(concerned):
+        problem = f"{change.name} concerns only {', '.join(concerned)}, which the copy leaves out"
+        reasons = [note for note in change.blueprint.notes if note.partition(" ")[0] in concerned]
+        raise UsageError("; ".join([problem, *reasons]), NOT_STARTED, "leave out --apply")
+
+
+def _forget_outdated_builds(before: Model, after: Model, running: Blueprint, changed: Blueprint) -> None:
+    """Keep --offline from taking the original's present image for a build that the override changes."""
+    for name, tags in running.original_tags.items():
+        if changed.original_tags.get(name) == tags and before["services"][name]["build"] != after["services"][name]["build"]:
+            del changed.original_tags[name]
 
 
 def _list_admitted_binds(model: Model, blueprint: Blueprint) -> list[Bind]:

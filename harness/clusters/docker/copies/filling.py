@@ -54,7 +54,7 @@ def fill_private_copies(engine: Engine, blueprint: Blueprint) -> None:
         destinations = {f"/volume/{key}": path for key, path in blueprint.seeds.items()}
         destinations |= {STAGE + path: path for path, exists in blueprint.staged.items() if exists}
         staged = [bind for bind in list_binds(blueprint.model) if is_within(bind.path, STAGE)]
-        if staged:
+        if blueprint.staged:  # even if only a pending change mounts them
             stage = engine.api.create_volume(f"{blueprint.project}-files", labels=blueprint.make_labels("volume"))
             mounts.append(Mount(STAGE, stage["Name"], no_copy=True))
             for bind in staged:

@@ -145,7 +145,10 @@ def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, s
         found = survey_original(engine, model, source)
 
     def isolate(form: Model, related: Sequence[Bind] = ()) -> Blueprint:
-        isolated = isolate_model(form, source, copy_id, survey, found, settings.required, related)
+        own_source = source
+        if source.change and form is model:  # --without may name a service that only the changed project has
+            own_source = msgspec.structs.replace(source, without=tuple(name for name in source.without if name in model["services"]))
+        isolated = isolate_model(form, own_source, copy_id, survey, found, settings.required, related)
         isolated.advertised = list_advertised(form, source.set_up)
         return isolated
 

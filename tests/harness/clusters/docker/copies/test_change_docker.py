@@ -53,6 +53,14 @@ def test_the_clients_follow_a_new_password_and_a_service_is_added(tmp_path, monk
     assert (row["valid"], row["lost"], results["tested"]["applied"]["added"]) == (True, 0, ["cache"])
 
 
+def test_a_file_that_only_the_override_mounts_is_there(tmp_path, monkeypatch):
+    use_compose("current", monkeypatch)
+    (tmp_path / "redis.conf").write_text("appendonly yes\nprotected-mode no\n")
+    db = {"command": "redis-server /etc/own.conf", "volumes": ["./redis.conf:/etc/own.conf"]}
+    row, _ = apply(tmp_path, {"command": SERVER}, {"db": db})
+    assert (row["valid"], row["lost"]) == (True, 0)
+
+
 def test_a_removed_password_is_a_finding(tmp_path, monkeypatch):
     use_compose("current", monkeypatch)
     row, _ = apply(tmp_path, {"command": f"{SERVER} --requirepass {PASSWORD}"}, {"db": {"command": SERVER}})
