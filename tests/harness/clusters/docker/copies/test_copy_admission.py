@@ -248,7 +248,7 @@ def start(monkeypatch, tmp_path):
     for name in ("Compose", "ensure_images", "check_subnets_are_free", "check_host_is_outside", "install_firewall", "fill_private_copies"):
         monkeypatch.setattr(lifecycle, name, MagicMock())
     monkeypatch.setattr(lifecycle, "Engine", lambda: engine)
-    monkeypatch.setattr(lifecycle, "_design_copy", lambda *_: start.blueprint)
+    monkeypatch.setattr(lifecycle, "_design_copy", lambda *_: (start.blueprint, None))
     monkeypatch.setattr(lifecycle, "mark_copy", lambda *_: tmp_path)
     monkeypatch.setattr(lifecycle, "provide_disks", lambda *_: {})
     monkeypatch.setattr(lifecycle, "_start_copy", start_copy)

@@ -45,7 +45,9 @@ def design(monkeypatch):
 
     def design_copy(set_up="", **guest):
         model["services"]["guest"] = guest
-        return lifecycle._design_copy(MagicMock(), CopySource(("/srv/app/compose.yaml",), set_up=set_up), lifecycle.CopySettings(), print)
+        source = CopySource(("/srv/app/compose.yaml",), set_up=set_up)
+        blueprint, _ = lifecycle._design_copy(MagicMock(), source, lifecycle.CopySettings(), print)
+        return blueprint
 
     return design_copy
 
