@@ -33,7 +33,7 @@ async def read_defaults(server: MongoConnection) -> DefaultConcerns:
     concern = reply.get("defaultWriteConcern")
     if concern is None:
         handshake = await server.ask("admin", {"isMaster": 1})
-        if handshake["maxWireVersion"] < WIRE_VERSION_OF_5_0:
+        if handshake.get("maxWireVersion", 0) < WIRE_VERSION_OF_5_0:  # drivers assume 0 too
             config = (await ask_if_allowed(server, {"replSetGetConfig": 1})).get("config", {})
             concern = config.get("settings", {}).get("getLastErrorDefaults", {})
         else:

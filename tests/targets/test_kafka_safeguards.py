@@ -45,13 +45,20 @@ async def find_hazards(site, **options):
 def brokers(monkeypatch):
     """What each of three brokers answers. A broker stands in for the connection to it."""
     brokers = [SimpleNamespace(cluster="one", topics={"orders": REPLICATED}, configs={"flush.messages": "1"}) for _ in range(3)]
+
+    def create_topics(access, names, replicas, configs):
+        for broker in brokers:
+            for name in names:
+                assigned = tuple(replicas[name])
+                broker.topics[name] = Topic("", False, (Partition(0, assigned[0], 0, assigned, assigned),))
+
     imitations = {
         "connect": lambda access: contextlib.nullcontext(brokers[access.node.index]),
         "read_metadata": AsyncMock(side_effect=lambda broker, _: Metadata(broker.cluster, 3, (1, 2, 3), broker.topics)),
         "read_broker_configs": AsyncMock(side_effect=lambda broker, _: broker.configs),
         "read_topic_configs": AsyncMock(side_effect=lambda broker, names: dict.fromkeys(names, broker.configs)),
         "read_quorum": AsyncMock(return_value=None),
-        "create_topics": AsyncMock(),
+        "create_topics": AsyncMock(side_effect=create_topics),
         "prepare_clients": AsyncMock(),
     }
     for module in (preflight, run_objects, run_topics, topology):
