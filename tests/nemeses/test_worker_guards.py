@@ -32,7 +32,7 @@ def heal(of):
         ({"healed": True, "left": []}, ("ok", "healed", None)),
         ({"healed": False, "left": ["n1 is paused", "n2 is cut off"]}, ("fail", "failed", "n1 is paused; n2 is cut off")),
         (LostError("the agent is gone"), ("info", "unknown", "the agent is gone.")),
-        (TimeoutError(), ("info", "unknown", "TimeoutError")),
+        (TimeoutError(), ("info", "unknown", "no answer in time")),
     ],
 )
 async def test_the_final_heal_is_ok_only_if_nothing_is_left(answer, recorded):

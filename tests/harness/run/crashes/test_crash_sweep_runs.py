@@ -128,7 +128,7 @@ def test_ignored_write_error_is_found(tmp_path):
 def test_store_that_takes_no_writes_after_a_crash_is_unknown(tmp_path):
     result = sweep(tmp_path, STALE_FILE)
     assert result["valid"] == "unknown" and "no write succeeded after the restart; the last error was" in result["reason"]
-    assert "FileExistsError" in result["reason"] and "the check was inconclusive after" in result["reason"]
+    assert "File exists" in result["reason"] and "the check was inconclusive after" in result["reason"]
 
 
 @pytest.mark.slow
