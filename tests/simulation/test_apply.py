@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import shutil
 import tomllib
 from pathlib import Path
 
@@ -89,6 +90,26 @@ def test_a_replay_that_never_applies_the_override_gives_no_verdict(tmp_path):
     (tmp_path / "kill.toml").write_text('[[line]]\nfault = "kill"\ntarget = "n1"\nat = 1\nfor = 1\n')
     with clock.use(VirtualClock()):
         assert main(["run", str(part.folder), "--schedule", str(tmp_path / "kill.toml"), "--time-limit", "5", "--no-html"]) == 2
+
+
+def test_an_override_may_be_named_through_the_link_to_the_latest_run(tmp_path):
+    first = apply(tmp_path, SINGLE, KEEPS, "apply")
+    shutil.copy(tmp_path / "change.yaml", first.folder / "fix.yaml")
+    second = run(tmp_path, SINGLE, "--apply", str(tmp_path / "store/latest/fix.yaml"), "--nemesis", "assess,primary-kill")
+    assert {failure: row.valid for failure, row in second.rows.items()} == {"apply": True, "primary-kill": True}
+
+
+def test_someone_elses_override_needs_consent_even_for_ones_own_project(tmp_path, capsys):
+    part = apply(tmp_path, SINGLE, KEEPS, "apply").get_part("apply")
+    foreign = shutil.copytree(part.folder, tmp_path / "download" / part.folder.name)
+    plan = foreign / "plan.toml"
+    plan.write_text(plan.read_text().replace("change.yaml", "theirs.yaml"))
+    assert main(["run", str(foreign), "--compose", str(tmp_path / "compose.yaml")]) == 254
+    assert "theirs.yaml, and run its steps" in capsys.readouterr().err
+
+
+def test_stop_on_anomaly_ends_with_the_change(tmp_path):
+    assert list(apply(tmp_path, SINGLE, ERASES, "primary-kill", "--stop-on-anomaly").rows) == ["apply"]
 
 
 def test_repeats_do_not_ignore_an_override(tmp_path, capsys):

@@ -7,10 +7,10 @@ from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
+from splitbrain.harness.clusters.docker.anonymous_volumes import OWNS
 from splitbrain.harness.clusters.docker.attach import NUMBER, SERVICE
 from splitbrain.harness.clusters.docker.copies import applier, change_steps, waiting
 from splitbrain.harness.core.fix_steps import KEEP_CREATED, REDIS_PASSWORD, Step
-from splitbrain.harness.core.masking import clear_secrets
 from splitbrain.harness.core.protocols.applying import CHANGE_APPLIED, CHANGE_DOUBT
 from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.copies import Copy, PendingChange
@@ -41,7 +41,7 @@ class Rehearsal:
     """A copy with the tested `db`, whose /data is in a volume that the original lacks, and `web`. The override changes `db`."""
 
     def __init__(self, folder):
-        self.folder = folder
+        self.folder, self.engine = folder, MagicMock()
         self.containers = {"db": make_container("db", "old", "added"), "web": make_container("web", "old")}
         self.after_up, self.up_result = {"db": make_container("db", "new")}, SUCCESS
         self.answer_step = lambda variables: SUCCESS
@@ -68,7 +68,7 @@ class Rehearsal:
         change = PendingChange("change.yaml", str(self.folder / "changed.json"), ("db",), steps)
         disks = {"added": {"db": {"/data": ["/data"]}}, "backings": {"db": {"/data": "layer"}}}
         copy = Copy("abc123", "sb-abc123", str(self.folder / "compose.json"), disks=disks, change=change)
-        engine = MagicMock()
+        engine = self.engine
         engine.api.containers, engine.api.inspect_container = self.list_containers, self.inspect_container
         cluster = MagicMock(nodes=[Node("n1", 0, "db", "db")], apart={}, is_hurried=False)
         cluster.spec.emit, cluster.spec.attach.source.set_up = self.events.__setitem__, ""
@@ -95,8 +95,7 @@ def rehearsal(tmp_path, monkeypatch):
     monkeypatch.setattr(waiting, "list_processes", lambda *_: [])
     monkeypatch.setattr(waiting, "quote_logs", lambda *_: [REASON])
     monkeypatch.setattr(waiting, "POLL_INTERVAL_S", 0)
-    yield imitated
-    clear_secrets()
+    return imitated
 
 
 def test_up_gets_the_changed_file_and_the_data_outside_volumes_is_gone(rehearsal):
@@ -108,6 +107,13 @@ def test_up_gets_the_changed_file_and_the_data_outside_volumes_is_gone(rehearsal
 def test_there_is_no_verdict_if_compose_hands_on_a_volume_that_only_the_copy_has(rehearsal):
     rehearsal.after_up = {"db": make_container("db", "new", "added")}  # as if the new image had VOLUME /data
     assert "/data in db" in rehearsal.play()[CHANGE_DOUBT]["says"]
+
+
+def test_an_anonymous_volume_that_up_leaves_behind_is_removed_with_the_copy(rehearsal):
+    rehearsal.containers["web"] = make_container("web", "old", "a" * 64)
+    rehearsal.after_up |= {"web": make_container("web", "new")}
+    rehearsal.play()
+    assert [call.kwargs["labels"][OWNS] for call in rehearsal.engine.api.create_volume.call_args_list] == ["a" * 64]
 
 
 def test_a_container_that_stays_may_keep_such_a_volume(rehearsal):
@@ -136,7 +142,7 @@ def test_a_failure_of_compose_itself_is_only_a_doubt(rehearsal):
 
 
 def test_nothing_follows_a_failed_step(rehearsal):
-    rehearsal.answer_step = lambda _: Completed(1, "", REASON)
+    rehearsal.answer_step = MagicMock(side_effect=[Completed(1, "", REASON), SUCCESS])
     events = rehearsal.play(make_exec())
     assert (rehearsal.ups, list(events)) == ([], [CHANGE_APPLIED])
     assert REASON in events[CHANGE_APPLIED]["failed_step"]

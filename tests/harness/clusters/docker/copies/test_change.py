@@ -7,6 +7,7 @@ import pytest
 
 from splitbrain.harness.clusters.docker.copies import filling, lifecycle
 from splitbrain.harness.clusters.docker.copies.binds import STAGE, Bind
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.copies.change_data import DataFolders, explain_emptying
 from splitbrain.harness.clusters.docker.copies.change_design import list_changed_services, merge_change
 from splitbrain.harness.clusters.docker.copies.change_file import check_change, read_steps
@@ -18,6 +19,7 @@ from splitbrain.harness.clusters.docker.copies.program import Compose
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.fix_steps import STEPS_KEY, Step
+from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.copies import CopySource
 from testkit.harness.copies import write_compose
 from testkit.programs import require_program
@@ -106,6 +108,23 @@ def test_a_service_that_could_reach_the_host_is_not_added_and_gets_no_step(desig
     steps = [{"kind": "exec", "says": "Look", "services": ["spy"], "arguments": ["ls"]}]
     first, changed, change = design({"spy": spy, "db": {"restart": "always"}}, **{STEPS_KEY: steps})
     assert (changed["services"].keys(), change.steps) == (first["services"].keys(), [])
+
+
+def test_a_volume_keeps_the_definition_that_the_copy_has_given_it(design):
+    first, _, change = design({"db": {"restart": "always"}})
+    first["volumes"]["data"] = on_a_disk = {"name": "sb-abc123_data", "external": True}
+    assert merge_change(Blueprint("abc123", first), change.blueprint, change.replaced, is_legacy=True)["volumes"]["data"] == on_a_disk
+
+
+def test_compose_1_gets_a_new_volume_in_the_syntax_in_which_it_replaces_an_added_one(design):
+    first, _, change = design({"db": {"volumes": ["new:/layer"]}}, volumes={"new": {}})
+    changed = merge_change(Blueprint("abc123", first), change.blueprint, change.replaced, is_legacy=True)
+    assert "new:/layer:rw" in changed["services"]["db"]["volumes"]
+
+
+def test_a_password_that_only_the_override_has_is_masked(design):
+    design({"db": {"environment": {"REDIS_PASSWORD": "juniper-7-harbour"}}})
+    assert "juniper" not in mask("it says juniper-7-harbour")
 
 
 def test_more_containers_leave_the_existing_ones_alone(design):
