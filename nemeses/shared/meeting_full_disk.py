@@ -20,7 +20,9 @@ from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.run.watchers.absent_node import LogReader
 from splitbrain.harness.store.logs import SERVICE_LOG
 
-NO_SPACE = re.compile(r"no space left|\bENOSPC\b|disk (is )?full|\b(errno|errcode|os error|with error)\W{1,3}28\b", re.IGNORECASE)
+NO_SPACE = re.compile(
+    r"no space left|\bENOSPC\b|disk (is )?full|(disk|drive) path full|\b(errno|errcode|os error|with error)\W{1,3}28\b", re.IGNORECASE
+)
 PRESS_LIMIT_S = 15.0
 LOAD_ALONE_LIMIT_S = 5.0  # if the target cannot press, the load's own writes must use up the last block of a file
 RESUME_LIMIT_S = 70.0  # MySQL tries a failed write again only once a minute

@@ -1,4 +1,4 @@
-"""Asks a store for space. MinIO tells only its clients that a drive is full, and logs nothing."""
+"""Asks a store for space. MinIO logs a full drive, but refuses a write only if too few others have room."""
 
 from __future__ import annotations
 

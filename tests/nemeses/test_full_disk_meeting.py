@@ -49,6 +49,7 @@ def meet(logs, logged="", error=None, complaint="", is_running=True, pid=7):
     [
         ({"logged": NO_SPACE}, "xlogtemp"),
         ({"logged": "InnoDB: preallocating 3145728 bytes for file ./t.ibd failed with error 28"}, "preallocating"),
+        ({"logged": "Error: drive:/data2, srcVolume: .minio.sys/tmp - error drive path full (*errors.errorString)"}, "/data2"),
         ({"error": Indefinite("Disk full (./ibtmp1)")}, "Disk full"),
         ({"complaint": "the snapshot has failed"}, "the snapshot has failed"),
         ({"is_running": False}, "it exited"),
