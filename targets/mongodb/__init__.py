@@ -105,6 +105,7 @@ class Mongodb(Database):
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_mongodb)
     find_primaries = staticmethod(topology.find_primaries)
+    read_server_risks = staticmethod(fixes.read_server_risks)
     read_client_risks = staticmethod(fixes.read_client_risks)
     read_memory_budget = staticmethod(fixes.read_memory_budget)
 

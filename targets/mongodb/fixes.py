@@ -1,4 +1,4 @@
-"""The write concern with which MongoDB loses acknowledged writes.
+"""The write concern with which MongoDB loses acknowledged writes, and the priorities that prevent a failover.
 
 A run sends its write concern with every write. On a Compose project, that is the servers' default unless the user gives another.
 https://mongodb.com/docs/manual/tutorial/mitigate-psa-performance-issues/
@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.fixes import Risk
+from splitbrain.harness.core.fixes import Change, Risk
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.database import REQUEST_ERRORS
 from splitbrain.targets.memory_limit import SMALLER_CACHE_COST, MemoryBudget
@@ -32,10 +32,27 @@ NO_JOURNAL = Risk(
     ("journal=true",),
     cost="each write waits for the disk",
 )
+UNELECTABLE_SECONDARIES = Risk(
+    ("outage",),
+    "every secondary has priority 0, so none can be elected, and writes stop until the primary is back",
+    "Give at least one secondary a priority above 0, with rs.reconfig()",
+    cost="clients must connect to the replica set, and not to one member",
+    change=Change(obstacle="the replica set's configuration is stored with its data"),
+)
 STANDALONE_NO_JOURNAL = msgspec.structs.replace(
     NO_JOURNAL, action="Have clients write with w: 1, j: true (w=1&journal=true in their URL)", options=("w=1", "journal=true")
 )
 MAJORITY_SKIPS_JOURNAL_SINCE = (8, 0)  # see bench/new/mongodb-majority
+
+
+async def read_server_risks(access: Access) -> list[Risk]:
+    """Return the risk that only one member can be the primary. The handshake lists those with priority 0 as passives."""
+    try:
+        async with topology.connect(topology.omit_login(access)) as connection:
+            handshake = await connection.ask("admin", {"isMaster": 1})
+    except REQUEST_ERRORS:  # the other members give the same answer
+        return []
+    return [UNELECTABLE_SECONDARIES] if len(handshake.get("hosts", ())) == 1 and handshake.get("passives") else []
 
 
 async def read_client_risks(access: Access) -> list[Risk]:

@@ -154,3 +154,18 @@ async def test_the_defaults_are_read_from_the_primary_and_not_from_an_arbiter(mo
     target, site = plan_target(), SimpleNamespace(nodes=[Node("n1", 0), Node("n2", 1)], run_id="abc123")
     await target.read_settings(target.access(site.nodes[0], site))
     assert target.opt["w"] == "majority"
+
+
+@pytest.mark.parametrize(
+    ("members", "stops_writes"),
+    [
+        ({"hosts": ["a"], "passives": ["b", "c"]}, True),
+        ({"hosts": ["a", "b"], "passives": ["c"]}, False),
+        ({"hosts": ["a"]}, False),
+        (None, False),
+    ],
+)
+async def test_secondaries_that_cannot_be_elected_explain_an_outage(attach, members, stops_writes):
+    target = await attach(Server("7.0.1", members))
+    risks = await target.read_server_risks(access_node(target))
+    assert [risk.mechanisms for risk in risks] == [("outage",)] * stops_writes
