@@ -1,4 +1,4 @@
-"""Asks a store for space. MinIO logs a full drive, but refuses a write only if too few others have room."""
+"""Makes a store need space. It may refuse the write, or only log the full drive and use its others, as a MinIO cluster does."""
 
 from __future__ import annotations
 
