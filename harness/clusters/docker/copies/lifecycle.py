@@ -63,6 +63,8 @@ class CopySettings(NamedTuple):
     reuse_images     an earlier copy of the same series has built them
     store            where the logs of a failed start go
     required         patterns for the services that must not be left out, apart from the data services
+    adapt            changes the resolved project, before it is made private
+    workers          the services that are known to neither finish nor open a port
     """
 
     commands: Sequence[str] = ()
@@ -73,6 +75,8 @@ class CopySettings(NamedTuple):
     disks: DiskRequest = DiskRequest()
     store: Path | None = None
     required: Sequence[str] = ALL_SERVICES
+    adapt: Callable[[Model], None] = lambda model: None
+    workers: Sequence[str] = ()
 
 
 DEFAULT_SETTINGS = CopySettings()
@@ -110,6 +114,7 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         say(f"starting a copy of {' + '.join(Path(file).name for file in source.files)} as the project {copy.project}")
         for note in copy.notes:
             say(f"note: {note}")
+        _workers[source].update(settings.workers)
         readiness = ReadinessWait(engine, copy.project, say, settings.ready_timeout_s, _workers[source], copy.data_services)
         with _name_gaps_on_failure(blueprint), engine.translate_errors("starting the copy"):
             notes = _start_copy(engine, compose, copy, readiness, source.set_up, settings.ready_timeout_s, say)
@@ -140,6 +145,7 @@ def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, s
             return survey_engine_host(engine, copy_id, paths, source.folder)
 
     model = resolve_model(compose, source)
+    settings.adapt(model)
     register_file_secrets(model, source.set_up)
     with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for the original"):
         found = survey_original(engine, model, source)
