@@ -144,7 +144,7 @@ async def measure(case: Case, folder: Path) -> dict[str, Any]:
             await asyncio.sleep(0.1)
         database = "postgres" if case.target is Postgres else "shop"
         urls = [f"{case.scheme}://app:pw@{lab.site.address(node)}/{database}" for node in lab.site.nodes]
-        words = ["run", *(url.replace("mysql:", f"{case.target.name}:") for url in urls), "--isolation-table", *case.arguments]
+        words = ["run", *(url.replace("mysql:", f"{case.target.name}:") for url in urls), "--isolation-table", "--yes", *case.arguments]
         code, output, seconds = run_splitbrain(*words, "--json", "--store", str(TOP / "store" / "isolation"))
         async with connect() as connection:
             is_clean = before == await connection.ask(LIST_TABLES_SQL)

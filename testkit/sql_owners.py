@@ -19,7 +19,7 @@ from splitbrain.targets.mysql.start import VERSIONS
 from testkit.servers import PASSWORD, find_free_port, make_folder, run_mariadb, run_postgres, serve, write_file
 from testkit.url_servers import ask_postgres, wait_until
 
-SHORT_RUN = ("--time-limit", "3", "--healthy", "1", "--nemesis", "none", "--no-html")
+SHORT_RUN = ("--yes", "--rate", "200", "--time-limit", "3", "--healthy", "1", "--nemesis", "none", "--no-html")
 ADMIN_SQL = f"CREATE DATABASE shop;\nCREATE USER app IDENTIFIED BY '{PASSWORD}';\nGRANT ALL ON *.* TO app WITH GRANT OPTION;\n"
 
 

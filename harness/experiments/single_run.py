@@ -116,7 +116,7 @@ def complete_run(run: Run, in_child: bool = True, meanwhile: Callable[[Path], No
 
 
 class HistoryRun:
-    """A run that records a history. Unless `confirmed`, a URL whose host is not loopback needs the user's consent.
+    """A run that records a history. Unless `confirmed`, a run by URL needs the user's consent.
 
     `create_folder` takes the run's id, and gives it another folder than the usual one in the plan's store.
     """

@@ -211,7 +211,7 @@ def test_a_run_by_url_is_stored_shown_and_served(mac, tmp_path):
     with run_redis() as port:
         mac.ports.publish(port)
         url = f"redis://:{PASSWORD}@localhost:{port}"
-        done = mac.splitbrain("run", url, "--workload", "set", "--schedule", schedule, *SHORT_RUN_ARGS, "--store", store, "--json")
+        done = mac.splitbrain("run", url, "--yes", "--workload", "set", "--schedule", schedule, *SHORT_RUN_ARGS, "--store", store, "--json")
     results, folder = json.loads(done.stdout), find_only_run(store)
     assert results["valid"] is True, results["reason"]
     assert results["coverage"]["faults"]["clients"]["exercised"] == 1 and mark.read_text() == "n1\n"
@@ -241,7 +241,21 @@ def test_the_spawned_run_can_be_interrupted_and_can_crash(mac, tmp_path):
     with run_redis() as port:
         mac.ports.publish(port)
         url, interruptible = f"redis://:{PASSWORD}@localhost:{port}", lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)
-        command = [mac.python, "-P", "-m", "splitbrain", "run", url, "--healthy", 1, "--time-limit", 300, "--store", tmp_path / "first"]
+        command = [
+            mac.python,
+            "-P",
+            "-m",
+            "splitbrain",
+            "run",
+            url,
+            "--yes",
+            "--healthy",
+            1,
+            "--time-limit",
+            300,
+            "--store",
+            tmp_path / "first",
+        ]
         with mac.start(*command, preexec_fn=interruptible) as process:
             try:
                 wait_for_phase(tmp_path / "first", "fault")
@@ -249,7 +263,7 @@ def test_the_spawned_run_can_be_interrupted_and_can_crash(mac, tmp_path):
                 process.communicate(timeout=120)
             finally:
                 process.kill()
-        crashed = mac.splitbrain("run", tmp_path / "crashing.py", url, "--store", tmp_path / "second")
+        crashed = mac.splitbrain("run", tmp_path / "crashing.py", url, "--yes", "--store", tmp_path / "second")
     assert process.returncode == 130 and (find_only_run(tmp_path / "first") / "results.json").is_file()
     assert "killed by SIGSEGV" in crashed.stderr and "in preflight" in crashed.stderr
 

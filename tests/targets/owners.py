@@ -34,7 +34,9 @@ def run(folder, name, *arguments):
     if not cls.url_schemes:
         (folder / "by_url.py").write_text(SUBCLASS.format(name, cls.__name__))
         target = ["by_url.py:ByUrl"]
-    done = splitbrain("run", *target, *arguments, "--healthy", 2, "--time-limit", 4, "--rate", 100, "--no-html", cwd=folder, timeout=300)
+    done = splitbrain(
+        "run", *target, *arguments, "--yes", "--healthy", 2, "--time-limit", 4, "--rate", 100, "--no-html", cwd=folder, timeout=300
+    )
     return done.returncode, " ".join((done.stdout + done.stderr).split())
 
 
@@ -42,4 +44,5 @@ def assert_valid_run(folder, name, *arguments):
     """Assert that a short run is valid, and return its output."""
     code, output = run(folder, name, *arguments)
     assert code == 0 and not json.loads((folder / "store/latest/results.json").read_text()).get("left_behind"), output
+    assert "risk:" not in output, output  # --yes would accept one
     return output

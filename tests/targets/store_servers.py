@@ -50,7 +50,9 @@ def survey(*urls, **options):
 def run_briefly(folder, *words):
     """Return the exit code of a short run, and its output with all white space as single spaces."""
     env = {"XDG_STATE_HOME": str(folder / "state"), "AWS_EC2_METADATA_DISABLED": "true"}
-    done = splitbrain("run", *words, "--time-limit", 5, "--healthy", 1, "--no-html", cwd=folder, env=env, timeout=300)
+    done = splitbrain(
+        "run", *words, "--yes", "--rate", 200, "--time-limit", 5, "--healthy", 1, "--no-html", cwd=folder, env=env, timeout=300
+    )
     return done.returncode, " ".join((done.stderr + done.stdout).split())
 
 

@@ -51,7 +51,7 @@ def create_token(agent, name, rules):
 
 def run_by_url(agent, folder, *words, rest="", token=TOKEN, **env):
     url, env = f"consul://{agent.host}{rest}", {"CONSUL_HTTP_TOKEN": token, **env}
-    done = splitbrain("run", url, "--healthy", 2, "--time-limit", 3, "--no-html", *words, cwd=folder, env=env)
+    done = splitbrain("run", url, "--yes", "--rate", 200, "--healthy", 2, "--time-limit", 3, "--no-html", *words, cwd=folder, env=env)
     assert token not in done.stdout + done.stderr + "".join(path.read_text(errors="replace") for path in folder.rglob("*.*"))
     assert agent.kv.get("", keys=True)[1] == ["signal"] and not agent.session.list()[1]
     return done

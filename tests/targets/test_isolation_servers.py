@@ -27,7 +27,7 @@ EXAMPLE_LINE = re.compile(r"(?P<sql>[^;]+); +-- (?P<session>[AB])(?P<comment>.*)
 
 
 async def run_table(store, *arguments):
-    command = [sys.executable, "-P", "-m", "splitbrain", "run", *arguments, "--isolation-table", "--store", str(store)]
+    command = [sys.executable, "-P", "-m", "splitbrain", "run", *arguments, "--isolation-table", "--yes", "--store", str(store)]
     process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
     output = (await process.communicate())[0].decode()
     (folder,) = store.iterdir()

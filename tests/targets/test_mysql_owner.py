@@ -97,7 +97,7 @@ def test_filters_treat_tables_and_rows_alike_also_in_a_database_of_the_runs_own(
 @pytest.mark.timing
 def test_isolation_table_with_safe_updates_and_filtered_replicas(shops, primary, tmp_path):
     with locally(primary, ["set global sql_safe_updates = 1"], ["set global sql_safe_updates = 0"]), beside_orders(shops):
-        code, output = call(tmp_path, "run", primary.url, "--isolation-table", "-o", "isolation=repeatable-read")
+        code, output = call(tmp_path, "run", primary.url, "--yes", "--isolation-table", "-o", "isolation=repeatable-read")
     assert code == 0, output
 
 

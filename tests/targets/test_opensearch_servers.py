@@ -64,6 +64,8 @@ async def test_concurrent_increments_are_applied_once_each(access):
 
 def test_a_run_by_url_is_valid_and_leaves_nothing(access, tmp_path):
     url = f"opensearch://{access.site.address(access.node)}"
-    done = splitbrain("run", url, "--workload", "register", "--healthy", 3, "--time-limit", 15, "--no-html", cwd=tmp_path)
+    done = splitbrain(
+        "run", url, "--yes", "--rate", 200, "--workload", "register", "--healthy", 3, "--time-limit", 15, "--no-html", cwd=tmp_path
+    )
     assert done.returncode == 0, done.stdout + done.stderr
     assert list(asyncio.run(ask(access, "GET", "/_alias", expand_wildcards="all"))) == ["letters"]

@@ -18,7 +18,7 @@ from testkit.url_servers import POSTGRES_OBJECTS_SQL, ask_postgres, wait_until
 from tests.targets.sql_statements import check_listed_statements
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, needs_programs("postgres")]
-TABLE = ("--isolation-table", "-o", "isolation=serializable")
+TABLE = ("--yes", "--isolation-table", "-o", "isolation=serializable")
 
 
 @pytest.fixture(scope="module")
@@ -82,7 +82,7 @@ def test_run_beside_standby_subscriber_and_application_with_few_connections(shop
 @pytest.mark.timing
 def test_publication_for_all_tables_is_refused_and_unlogged_tables_pass_it_by(shop, tmp_path):
     with shop.subscribed("all tables"), beside_orders(shop, subscriber=shop.copy):
-        code, output = call(tmp_path, "run", shop.url, "--yes", *TABLE)
+        code, output = call(tmp_path, "run", shop.url, *TABLE)
         assert code == 254 and "publication feed (FOR ALL TABLES)" in output and "-o unlogged=true" in output, output
         for arguments in (TABLE, ("-o", "sql=all", *SHORT_RUN)):
             code, output = call(tmp_path, "run", shop.url, "-o", "unlogged=true", *arguments)

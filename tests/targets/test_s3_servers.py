@@ -55,7 +55,9 @@ def store(tmp_path_factory):
 def run_by_url(bucket, folder, *words, url="s3://shop", user="app", secret=SECRET):
     env = {"AWS_ACCESS_KEY_ID": user, "AWS_SECRET_ACCESS_KEY": secret, "AWS_SESSION_TOKEN": "", "AWS_EC2_METADATA_DISABLED": "true"}
     endpoint = f"endpoint=http://{bucket.site.address(bucket.site.nodes[2])}:8333"
-    done = splitbrain("run", url, "-o", endpoint, "--healthy", 3, "--time-limit", 3, "--no-html", *words, cwd=folder, env=env)
+    done = splitbrain(
+        "run", url, "--yes", "--rate", 200, "-o", endpoint, "--healthy", 3, "--time-limit", 3, "--no-html", *words, cwd=folder, env=env
+    )
     assert secret not in done.stdout + done.stderr + "".join(path.read_text(errors="replace") for path in folder.rglob("*.*"))
     assert bucket.list_keys("") == ["picture"]
     return done

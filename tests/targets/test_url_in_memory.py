@@ -50,7 +50,7 @@ def own_target(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "own.py").write_text(OWN_TARGET)
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        yield "run", "./own.py", f"own://127.0.0.1:{listener.getsockname()[1]}", "--nemesis", "none", "--no-html"
+        yield "run", "./own.py", f"own://127.0.0.1:{listener.getsockname()[1]}", "--yes", "--rate", "200", "--nemesis", "none", "--no-html"
 
 
 def test_run_in_which_no_write_succeeds_ends_early_with_one_reason(own_target, tmp_path):

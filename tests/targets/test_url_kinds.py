@@ -19,7 +19,7 @@ from tests.targets.url_commands import call, read_results, start
 
 pytestmark = LONG_RUNS
 
-RUN = ("--time-limit", "12", "--healthy", "2", "--no-html")
+RUN = ("--yes", "--time-limit", "12", "--healthy", "2", "--no-html")
 WRONG_PASSWORD = "n0t-the-Passw0rd"
 
 
@@ -99,7 +99,7 @@ def test_a_default_run_is_valid_and_each_fault_reaches_the_clients(system, user)
 
 def test_heal_spares_a_live_run_and_removes_the_data_of_a_killed_one(system, user):
     before = system.snapshot()
-    with start(user.home, "run", system.url, "--time-limit", "300", "--healthy", "2", **user.env) as process:
+    with start(user.home, "run", system.url, "--yes", "--time-limit", "300", "--healthy", "2", **user.env) as process:
         try:
             assert any(line.endswith("load with faults\n") for line in process.stdout)
             assert "is in progress" in user.call("heal", system.url)[1]

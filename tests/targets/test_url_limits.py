@@ -16,7 +16,7 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(not all(PROGRAMS[name] for name in ("postgres", "mariadb", "redis")), reason="a server is not installed"),
 ]
-SHORT = ("--time-limit", "5", "--healthy", "1", "--no-html")
+SHORT = ("--yes", "--rate", "200", "--time-limit", "5", "--healthy", "1", "--no-html")
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ from testkit.url_servers import LOGIN, PASSWORD
 from tests.targets.url_commands import call, read_results, start
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.timing]
-SHORT = ("--time-limit", "5", "--healthy", "1", "--no-html")
+SHORT = ("--yes", "--rate", "200", "--time-limit", "5", "--healthy", "1", "--no-html")
 
 
 def wait_for_faults(process):
@@ -49,7 +49,7 @@ def test_serializable_holds_through_pgbouncer_and_read_committed_does_not(postgr
         assert code == 0 and "no server-side fault was injected" in output, output
         assert read_results(tmp_path)["expected"] == "serializable"
         # The same faults again, at a level that is too weak.
-        replay = ("store/latest", "-o", "isolation=read-committed", "--consistency", "serializable", "--no-html", "--details")
+        replay = ("store/latest", "--yes", "-o", "isolation=read-committed", "--consistency", "serializable", "--no-html", "--details")
         code, output = call(tmp_path, "run", *replay, PGPASSWORD=PASSWORD)
         assert code == 1 and "no server-side fault was injected" in output, output
     faults = read_results(tmp_path)["coverage"]["faults"]
@@ -71,7 +71,7 @@ def test_postgres_takes_a_client_certificate(postgres, certificates, tmp_path):
 @pytest.mark.smoke
 def test_heal_removes_only_what_a_killed_run_left(redis, tmp_path):
     before = redis.snapshot()
-    with start(tmp_path, "run", redis.url, "--time-limit", "300", "--healthy", "1") as process:
+    with start(tmp_path, "run", redis.url, "--yes", "--time-limit", "300", "--healthy", "1") as process:
         try:
             wait_for_faults(process)
             assert "is in progress" in call(tmp_path, "heal", redis.url)[1]
@@ -93,7 +93,7 @@ def test_heal_leads_to_the_database_that_an_option_chose(postgres, tmp_path):
     url, env = postgres.url.replace(f":{LOGIN}", "").replace("/shop", "/other"), {"PW": PASSWORD, "XDG_STATE_HOME": str(tmp_path / "s")}
     postgres.admin("create database other owner app")
     before, login = postgres.snapshot(), ("-o", "password=env:PW")
-    with start(tmp_path, "run", url, *login, "-o", "database=shop", "--time-limit", "300", "--healthy", "1", **env) as process:
+    with start(tmp_path, "run", url, *login, "-o", "database=shop", "--yes", "--time-limit", "300", "--healthy", "1", **env) as process:
         try:
             wait_for_faults(process)
         finally:
@@ -109,18 +109,18 @@ def test_heal_leads_to_the_database_that_an_option_chose(postgres, tmp_path):
 @pytest.mark.long
 def test_shrink_reduces_the_sql_of_a_run_whose_password_is_in_the_url(postgres, tmp_path):
     before, weak = postgres.snapshot(), ("-o", "isolation=read-committed", "--consistency", "serializable", "--nemesis", "none")
-    code, output = call(tmp_path, "run", postgres.url, *weak, "-o", "sql=random", "--time-limit", "2", "--healthy", "1", "--no-html")
+    code, output = call(tmp_path, "run", postgres.url, *weak, "-o", "sql=random", *SHORT, "--time-limit", "2")
     assert code == 1, output
     code, output = call(tmp_path, "shrink")
     assert code == 254 and "give it again: splitbrain shrink" in output, output
-    code, output = call(tmp_path, "shrink", postgres.url, "--for", "2m")
+    code, output = call(tmp_path, "shrink", postgres.url, "--yes", "--for", "2m")
     assert code == 0 and output.count("this repeats the run") == 1 and "): plain SQL" in output and output.endswith(" URL"), output
     assert postgres.snapshot() == before
 
 
 def test_load_ends_at_the_cap_on_traffic(redis, tmp_path):
     before = redis.snapshot()
-    _, output = call(tmp_path, "run", redis.url, "--max-traffic", "0.1", "--time-limit", "3000", "--nemesis", "none", "--no-html")
+    _, output = call(tmp_path, "run", redis.url, *SHORT, "--max-traffic", "0.1", "--time-limit", "3000", "--nemesis", "none")
     assert "at the cap of 0.1 MB" in output and redis.snapshot() == before, output
 
 

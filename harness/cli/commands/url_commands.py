@@ -10,7 +10,6 @@ from collections.abc import Collection, Sequence
 import msgspec
 
 from splitbrain.harness.cli.options import parse_key_values
-from splitbrain.harness.clusters.admission import can_ask
 from splitbrain.harness.clusters.attached.records import Record, delete_record, list_records
 from splitbrain.harness.clusters.url.session import (
     confirm,
@@ -40,7 +39,7 @@ DEFAULT_SCHEDULE = "by-url"
 NO_RECORD = "has no record here: it may be in progress elsewhere, have used --keep-data, or be your own data with a similar name"
 DENIED_HINT = "; give the URL of a user with more privileges"
 MIN_CLIENTS = 6  # two clients of a single server seldom conflict
-REMOTE_RATE = 50.0  # operations per second, unless all servers are on loopback
+DEFAULT_RATE = 50.0  # operations per second
 
 
 def split_urls(target: str, more: Sequence[str]) -> tuple[str, list[str]]:
@@ -81,8 +80,8 @@ def complete_url_plan(plan: Plan, explicit: Collection[str], from_file: bool) ->
     if not from_file and "concurrency" not in explicit:
         plan.concurrency = str(plan.nodes * max(2, -(-MIN_CLIENTS // plan.nodes)))
         plan.admission = Admission(may_reduce_clients=True)
-    if not from_file and "rate" not in explicit and not all(server.is_loopback for server in target.servers):
-        plan.rate = REMOTE_RATE
+    if not from_file and "rate" not in explicit:
+        plan.rate = DEFAULT_RATE
 
 
 def _find_replica_reads(target: Target) -> list[str]:
@@ -154,7 +153,8 @@ async def _heal(target: Target, include_running: bool, confirmed: bool) -> int:
         risk = unknown and f"the data named after {unknown} has no record here and may be your own"
         live = [f"run {each} is in progress, and will seem to lose writes" for each in dead if each in records and records[each].is_alive]
         writes = [each for run_id in dead for each in target.list_writes(f"{run_id}-")]
-        confirm(target, "this removes:", [*writes, *live], confirmed, risk or (live[0] if live and can_ask() else ""))
+        risk = risk or next(iter(live), "")
+        confirm(target, "this removes:", [*writes, *live], confirmed or not risk, risk)  # a dead run's own data needs no new consent
     with ignore_hangup():
         problems = [await _remove_run(target, run_id) for run_id in dead]
     left = list(filter(None, problems))

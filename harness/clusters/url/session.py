@@ -1,7 +1,7 @@
 """The steps around any use of servers by URL: the preflight check, the user's confirmation, and the removal of what was written.
 
-A URL may be that of a production database. So nothing is written before the preflight check has passed and, unless the host is loopback
-and the check found no risk, before the user has seen its result and agreed.
+Any URL may be that of a production database: a tunnel or a proxy has a loopback address too. So nothing is written before the preflight
+check has passed, and the user has seen its result and agreed.
 """
 
 from __future__ import annotations
@@ -52,18 +52,13 @@ IDLE_S = 2.5  # clients pause for longer than this during a fault, and before th
 
 
 def confirm(target: Target, intro: str, lines: Sequence[str], confirmed: bool, risk: str = "", survey: Survey | None = None) -> None:
-    """Print what is about to happen and what the preflight check found, and raise UsageError if the user does not agree.
-
-    Servers on loopback need no consent, unless `risk` or the survey gives a reason to ask.
-    """
+    """Print what is about to happen and what the preflight check found, and raise UsageError if the user does not agree."""
     survey = survey or Survey()
-    remote, risk = ", ".join(server.label for server in target.servers if not server.is_loopback), risk or survey.risk
     lines = [*lines, *describe_unapplied(target), *describe_reach(survey), *(f"warning: {text}" for text in survey.warnings)]
     print_notices([intro, *(f"  {line}" for line in lines)])
-    if confirmed or not (remote or risk):
-        return
-    if not is_agreed(f"{', and '.join(filter(None, [risk, remote and f'{remote} may be a production system']))}. Continue?"):
-        raise UsageError(f"{risk or f'{remote} is not on loopback'}, and this was not confirmed", NOTHING_WRITTEN, CONSENT_HINT)
+    reason = risk or survey.risk or f"{', '.join(server.label for server in target.servers)} may be a production system"
+    if not confirmed and not is_agreed(f"{reason}. Continue?"):
+        raise UsageError(f"{reason}, and this was not confirmed", NOTHING_WRITTEN, CONSENT_HINT)
 
 
 def describe_unapplied(target: Target) -> list[str]:
@@ -75,7 +70,7 @@ def describe_unapplied(target: Target) -> list[str]:
 def confirm_writes(
     target: Target, run_id: str, confirmed: bool, keep: bool = False, more: Sequence[str] = (), survey: Survey | None = None
 ) -> None:
-    """List what a run will write, and then the lines in `more`. Ask for the confirmation if one is needed."""
+    """List what a run will write, and then the lines in `more`. Ask for the confirmation."""
     servers = ", ".join(server.label for server in target.servers)
     intro = f"this run writes to {servers}, and {'keeps' if keep else 'then removes'} what it wrote:"
     confirm(target, intro, [*target.list_writes(f"{run_id}-"), *more], confirmed, survey=survey)

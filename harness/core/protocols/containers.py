@@ -227,7 +227,7 @@ class Survey(NamedTuple):
     way_out     the hint for `unsafe` or `trouble`; "" for the general one
     reaches     one sentence for each other thing that a run's writes reach without harm, such as a replica or a change stream
     hidden      one sentence for each such question that the user's privileges leave open, with the privilege that would answer it
-    risk        a lasting harm that could not be ruled out; if set, a run needs the user's consent, on loopback too
+    risk        a lasting harm that could not be ruled out; if set, a run needs the user's consent, in a script too
     free_connections  how many more connections this user may open on the fullest server; None if there is no known limit
     connections_per_client  how many connections one client, or one status query, keeps to one server
     endangered_by  `Consequence` of a fault -> the data that it might destroy; such faults must be requested by name. If there is data,

@@ -120,8 +120,11 @@ class Terminal(io.StringIO):
 
 
 @pytest.mark.parametrize(("answer", "agrees"), [("y\n", True), ("\n", False), ("", False), (None, False)])
-def test_other_hosts_need_consent(answer, agrees, monkeypatch):
-    target = load("redis://localhost", "redis://db.invalid")  # nothing connects
+@pytest.mark.parametrize(
+    "url", ["redis://db.invalid", "redis://localhost", "redis://127.0.0.1:6000", "redis://[::1]", "unix:///run/r.sock"]
+)
+def test_every_server_needs_consent_also_on_loopback(url, answer, agrees, monkeypatch):
+    target = load(url)  # nothing connects
     monkeypatch.setattr(sys, "stdin", io.StringIO("y\n") if answer is None else Terminal(answer))
     monkeypatch.setattr(sys, "stderr", Terminal())
     confirm_writes(target, "a03cd7", confirmed=True)
@@ -129,7 +132,7 @@ def test_other_hosts_need_consent(answer, agrees, monkeypatch):
     if agrees:
         confirm_writes(target, "a03cd7", confirmed=False)
     else:
-        with pytest.raises(UsageError, match=r"db\.invalid:6379 is not on loopback"):
+        with pytest.raises(UsageError, match="not confirmed"):
             confirm_writes(target, "a03cd7", confirmed=False)
 
 
