@@ -38,6 +38,7 @@ from splitbrain.harness.cli.shared_options import (
     value,
 )
 from splitbrain.harness.core import defaults
+from splitbrain.harness.core.compose_option import read_project_name
 from splitbrain.harness.core.errors import UsageError
 
 app = typer.Typer()
@@ -68,11 +69,17 @@ def look_(
     ssh: SshOptions,
     details: Annotated[bool, flag("--details", "Also list the workloads, episodes and faults that suit each system.", OUTPUT)] = False,
     json: Json = False,
+    offline: Offline = False,
 ) -> int:
     """Show what a run would test, and the command for it.
 
     Detects the databases in containers, in pods, on SSH hosts or at a URL, and the role of each node. For an application it
-    shows the services and what talks to what. Changes nothing; HTTP services get a few GET requests.
+    shows the services and what talks to what.
+
+    It changes nothing in a running system; servers get logins and queries, and HTTP services a few GET requests.
+
+    For a Compose file or folder, it starts a disposable copy, and removes it again. The images that it builds or pulls for that stay
+    for later runs; with --offline it builds and pulls none.
 
     Examples:
         splitbrain look    # a copy of the Compose project in this folder
@@ -140,7 +147,8 @@ def fault(
     from splitbrain.harness.store.admission import Admission
     from splitbrain.harness.store.plan import Plan
 
-    plan = Plan("by-hand", compose=compose, seed=seed, offline=offline, agent_image=agent_image, agent_namespace=agent_namespace)
+    project = read_project_name(compose)
+    plan = Plan("by-hand", compose=project, seed=seed, offline=offline, agent_image=agent_image, agent_namespace=agent_namespace)
     apply_options(plan, merge_groups(selection, pods, ssh))
     plan.admission = Admission(confirmed=yes)
     return fault_command(kind, plan, for_, nodes, target, param, quiet, json)
@@ -177,7 +185,7 @@ def diff(
     from splitbrain.harness.cli.plan_fields import apply_options
     from splitbrain.harness.store.plan import Plan
 
-    plan = Plan(target, compose=compose, store=store)
+    plan = Plan(target, compose=read_project_name(compose), store=store)
     apply_options(plan, merge_groups(selection, pods))
     return diff_command(plan, DiffOptions(addresses, run, option, prefix, for_, watch, json))
 
@@ -223,7 +231,7 @@ def heal(
     plan = Plan(
         "", context=pods.context, namespace=pods.namespace, agent_namespace=agent_namespace, urls=urls or [], ssh_hosts=ssh.ssh_hosts
     )
-    plan.compose, plan.store = compose, store
+    plan.compose, plan.store = read_project_name(compose), store
     scope = select_scope(plan)
     # An unset variable in `--ssh-hosts "$HOSTS"` must not turn the command on this machine's runs.
     given = {"ssh_hosts": "".join(ssh.ssh_hosts).strip(", "), "namespace": pods.namespace, "compose": compose.strip()}

@@ -69,7 +69,7 @@ Scheduler = Annotated[
     str, value("ADDRESS", "Dask scheduler to run on: tcp://HOST:PORT or tls://HOST:PORT (default: run on this machine).", group=ADVANCED)
 ]
 Compose = Annotated[str, value("PROJECT", "Attach to this running Docker Compose project; it is never removed.", group=ATTACH)]
-ComposeOrCopy = Annotated[str, value("PATH|NAME", "Compose file or folder to copy, or running project.", group=ATTACH)]
+ComposeOrCopy = Annotated[str, value("PATH|NAME", "Compose file or folder (with a slash) to copy, or running project.", group=ATTACH)]
 ComposeFiles = Annotated[list[str], value("FILE", "Copy exactly this Compose file; repeatable.", "-f", "--file", group=COPY)]
 EnvFiles = Annotated[list[str], value("FILE", "Take Compose's variables from this file instead of .env; repeatable.", group=COPY)]
 ProjectDirectory = Annotated[str, value("DIR", "Folder of .env and of relative paths (default: that of the first file).", group=COPY)]
@@ -95,7 +95,7 @@ Urls = Annotated[
 ]
 Yes = Annotated[
     bool,
-    flag("--yes", "Answer yes to questions about writing by URL, a preflight risk, a dangerous fault you named, or a restore.", ADVANCED),
+    flag("--yes", "Answer yes to questions about writing to a running system, a dangerous fault you named, or a restore.", ADVANCED),
 ]
 SshHosts = Annotated[
     list[str], value("H1,H2", "One host per node, each [user@]host[:port][=address]; or @FILE with one per line.", group=SSH)

@@ -8,7 +8,10 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
+from splitbrain.harness.core.errors import UsageError
+
 PROJECT_NAME = re.compile(r"[a-z0-9][-_a-z0-9]*")
+PROJECT_PREFIX = "project:"  # marks the name of a running project that a folder has too
 FILE_SUFFIXES = (".yaml", ".yml", ".json")
 # In Compose's order of preference.
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -25,21 +28,38 @@ def split_compose_files(value: str) -> list[str]:
     if os.path.isfile(value.removesuffix(",")):
         return [value.removesuffix(",")]
     files = [part.strip() for part in value.split(",") if part.strip()]
-    if value.endswith(",") or any(file.lower().endswith(FILE_SUFFIXES) or os.path.isfile(file) or is_folder_path(file) for file in files):
+    if value.endswith(",") or any(file.lower().endswith(FILE_SUFFIXES) or os.path.isfile(file) or _is_path(file) for file in files):
         return files
     return []
 
 
+def _is_path(value: str) -> bool:
+    """Return whether the value is spelled as a path, which a project's name never is."""
+    return "/" in value or value in (os.curdir, os.pardir)
+
+
 def is_folder_path(value: str) -> bool:
-    """Return whether the value is the path of a folder. `shop`, and `shop/` as a shell completes it, are the name of a project."""
-    name = value.rstrip("/")
-    return (name in (os.curdir, os.pardir) or "/" in name) and os.path.isdir(value)
+    """Return whether the value is the path of a folder. A bare name such as `shop` is that of a project."""
+    return _is_path(value) and os.path.isdir(value)
+
+
+def read_project_name(value: str) -> str:
+    """Return the value without the prefix that marks a running project. Raise UsageError if no name follows that."""
+    name = value.removeprefix(PROJECT_PREFIX)
+    if name != value and (not name or split_compose_files(name)):  # an unset variable must not select something else
+        raise UsageError(f"--compose {value} names no project", "nothing was touched", "`docker compose ls` lists the running ones")
+    return name
+
+
+def format_project(name: str) -> str:
+    """Return a running project's name in a form that is not taken for a folder."""
+    return PROJECT_PREFIX + name if name and has_project(name) else name
 
 
 def format_path(path: str) -> str:
     """Return a path in a form that is not taken for a project or an option."""
-    is_ambiguous = "/" not in path.rstrip("/") and not split_compose_files(path)
-    return f"./{path}" if is_ambiguous or path.startswith("-") else path
+    is_ambiguous = not split_compose_files(path) or path.startswith("-")
+    return f"./{path}" if is_ambiguous else path
 
 
 def list_default_files(folder: str) -> list[str]:

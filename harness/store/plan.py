@@ -12,6 +12,7 @@ user's own if it is in the trust record, a per-user list of the plans that the u
 from __future__ import annotations
 
 import os
+import re
 import tomllib
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -21,7 +22,7 @@ import msgspec
 import tomli_w
 
 from splitbrain.harness.core import defaults
-from splitbrain.harness.core.compose_option import add_override_file, join_compose_files, split_compose_files
+from splitbrain.harness.core.compose_option import add_override_file, format_project, join_compose_files, split_compose_files
 from splitbrain.harness.core.durations import LIMITS
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.failures import list_failure_names
@@ -174,7 +175,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
         """The command line options that name the project or its copy; "" for those that are not given."""
         files = join_compose_files([os.path.relpath(file) for file in self.compose_files], is_whole=bool(self.named_path))
         return {
-            "--compose": files or self.compose,
+            "--compose": files or format_project(self.compose),
             "--env-file": ",".join(map(os.path.relpath, self.env_file)),
             "--project-directory": self.project_directory and os.path.relpath(self.project_directory),
             "--profile": ",".join(self.profile),
@@ -303,6 +304,8 @@ def read_plan(path: Path, allow_code: bool = False, *, of_run: bool = False, loc
     """
     tables, paths = _load(path)
     plan, run = plan_from_mapping(tables, str(path)), path.parent if of_run else find_run_folder(path)
+    if run is not None:  # earlier releases took `shop/` for the running project
+        plan.compose = re.sub(r"^([^/]+)/+$", r"\1", plan.compose)
     if not locate:
         return plan
     if paths is not None:

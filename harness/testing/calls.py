@@ -117,7 +117,8 @@ def _starts_copy(target: str, settings: Mapping[str, Any]) -> bool:
     if settings.get("file"):
         return True
     options = {**settings, "target": target}
-    options, _ = select_project(options, {name for name, value in options.items() if value})
+    if not options.get("compose"):
+        options, _ = select_project(options, {name for name, value in options.items() if value})
     return bool(split_compose_files(options.get("compose") or ""))
 
 

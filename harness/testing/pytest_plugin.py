@@ -156,7 +156,7 @@ def splitbrain_compose(pytestconfig: pytest.Config) -> Iterator[Callable[[str | 
 
 
 def _resolve_compose(compose: Any, folders: Sequence[Path]) -> Any:
-    """Resolve a Compose file, or each of several, as `_resolve_file` does. A project's name stays, even if a file has it too."""
+    """Resolve a Compose file or folder, or each of several. A project's name stays, even if a file has it too."""
     from splitbrain.harness.core.compose_option import split_compose_files
 
     if isinstance(compose, list | tuple):
@@ -164,9 +164,7 @@ def _resolve_compose(compose: Any, folders: Sequence[Path]) -> Any:
     if isinstance(compose, os.PathLike):
         return Path(_resolve_file(compose, folders))
     if isinstance(compose, str) and split_compose_files(compose):
-        return ",".join(_resolve_file(file, folders) for file in compose.split(","))
-    if isinstance(compose, str) and "/" in compose.rstrip("/"):  # a folder, which is not below the current one
-        return _resolve_paths(compose, folders)
+        return ",".join(path and _resolve_paths(path, folders) for path in compose.split(","))
     return compose
 
 

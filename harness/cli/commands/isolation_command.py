@@ -94,7 +94,7 @@ def _admit_project(plan: Plan, confirmed: bool) -> Plan:
         raise UsageError(problem, "nothing was touched", "select one with --service")
     commands = [f"splitbrain run {system.target} with the same options" for system in project.systems]
     system = project.systems[0] if plan.target else select_only_system(project, commands)
-    admit_attached_table(system, confirmed)
+    admit_attached_table(plan, system, confirmed)
     return replace(plan, target=system.target)
 
 

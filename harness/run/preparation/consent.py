@@ -1,4 +1,4 @@
-"""Tells the user what was decided, and asks about a risk, before anything is written to containers or pods."""
+"""Tells the user what was decided, and asks for consent, before anything is written to containers or pods."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from splitbrain.harness.clusters.admission import (
     CONSENT_HINT,
     NOTHING_WRITTEN,
+    can_ask,
     check_connections,
     describe_fewer_clients,
     describe_reach,
@@ -16,7 +17,7 @@ from splitbrain.harness.clusters.admission import (
     is_agreed,
     print_notices,
 )
-from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.aliases import format_exclusions, format_name_list
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.isolation import TABLE_CONNECTIONS
@@ -26,12 +27,13 @@ from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.run_commands import format_draft_command, format_run_command
 from splitbrain.harness.run.preparation.selection import UNTOUCHED
 from splitbrain.harness.run.preparation.survey import SystemReport
+from splitbrain.harness.store.plan import Plan
 
 SYSTEM_FILE_HINT = "describe its requests in a system file: docs/guides/application-failover.md"
 
 
 def obtain_consent(decision: Decision) -> None:
-    """Print the decision's notices. Raise UsageError unless the user accepts its risk."""
+    """Print the decision's notices. Raise UsageError unless the user agrees to the run."""
     system = decision.system
     if system is not None:
         if not decision.request.plan.target:
@@ -39,8 +41,11 @@ def obtain_consent(decision: Decision) -> None:
         facts = decision.facts
         print_notices(f"warning: {facts.project.name_by_service(text, facts.located)}" for text in _list_warnings(decision, system))
     print_notices(describe_derived_settings(decision))
-    if system is not None and system.answered:  # otherwise the run's process decides
-        _confirm(system.to_survey(), system.writes, decision.request.confirmed)
+    plan, confirmed = decision.request.plan, decision.request.confirmed
+    if system is not None and system.answered:
+        confirm_use(plan, confirmed, system.to_survey(), system.writes)
+    else:  # the run's process looks for risks
+        confirm_use(plan, confirmed)
 
 
 def describe_derived_settings(decision: Decision) -> Iterator[str]:
@@ -101,7 +106,7 @@ def _list_warnings(decision: Decision, system: SystemReport) -> Iterator[str]:
         yield from system.on_restart
 
 
-def admit_attached_table(system: SystemReport, confirmed: bool) -> None:
+def admit_attached_table(plan: Plan, system: SystemReport, confirmed: bool) -> None:
     """Raise SplitbrainError unless the isolation table may be measured on the system."""
     survey = system.to_survey()
     if not system.answered:
@@ -114,15 +119,37 @@ def admit_attached_table(system: SystemReport, confirmed: bool) -> None:
         raise SetupError(f"{system.system}: {system.wrong}", UNTOUCHED, system.way_out)
     check_connections(survey, TABLE_CONNECTIONS, "the isolation table")
     print_notices(f"warning: {text}" for text in survey.warnings)
-    _confirm(survey._replace(warnings=()), system.writes, confirmed)
+    confirm_use(plan, confirmed, survey._replace(warnings=()), system.writes)
 
 
-def _confirm(survey: Survey, writes: Sequence[str], confirmed: bool) -> None:
-    """Print what the writes reach. If there is a risk, also print what they are, and raise UsageError unless the user agrees."""
-    if confirmed or not survey.risk:
+def confirm_use(plan: Plan, confirmed: bool, survey: Survey | None = None, writes: Sequence[str] = ()) -> None:
+    """Say if the plan attaches to a running system, and what its writes reach. Raise UsageError unless the user agrees.
+
+    A user at a terminal is asked before any run on a running system. A risk needs consent in a script too.
+    """
+    survey, attached = survey or Survey(), _name_attached(plan)
+    if attached:
+        print_notices([f"attached to {attached}, not to a copy: the writes and faults of this run are real"])
+    if confirmed or not (survey.risk or (attached and can_ask())):
         print_notices(describe_reach(survey))
         return
-    lines = [*writes, *describe_reach(survey), *(f"warning: {text}" for text in survey.warnings)]
-    print_notices(["this run writes:", *(f"  {line}" for line in lines)])
-    if not is_agreed("Accept this risk?"):
+    if lines := [*writes, *describe_reach(survey), *(f"warning: {text}" for text in survey.warnings if survey.risk)]:
+        print_notices(["this run writes:", *(f"  {line}" for line in lines)])
+    if survey.risk and not is_agreed("Accept this risk?"):
         raise UsageError(f"{survey.risk}, and this was not confirmed", NOTHING_WRITTEN, CONSENT_HINT)
+    if not survey.risk and not is_agreed(f"Test {attached}?"):
+        hint = CONSENT_HINT if plan.namespace else f"to test a disposable copy, give the Compose file: --compose FILE; {CONSENT_HINT}"
+        raise UsageError(f"testing {attached} was not confirmed", NOTHING_WRITTEN, hint)
+
+
+def _name_attached(plan: Plan) -> str:
+    """Return the user's own containers or pods that the plan selects, or "". A run by URL asks for itself."""
+    if not plan.is_borrowed or plan.urls:
+        return ""
+    if plan.namespace:
+        return f"the running pods in {plan.namespace} (context {plan.context})"
+    if plan.compose:
+        return f"the running project {plan.compose}"
+    if plan.containers:
+        return f"the running containers {format_name_list(plan.containers)}"
+    return f"the running containers with the label {' and '.join(plan.attach.labels)}"

@@ -3,11 +3,21 @@
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.core.compose_option import FILE_SUFFIXES, format_path, has_project, is_folder_path, join_compose_files
+from splitbrain.harness.core.compose_option import (
+    FILE_SUFFIXES,
+    format_path,
+    format_project,
+    has_project,
+    is_folder_path,
+    join_compose_files,
+    read_project_name,
+    split_compose_files,
+)
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.urls import is_url
@@ -21,7 +31,7 @@ OTHER_JOBS = {"record", "repeat", "crash_points"}
 def select_project(options: Mapping[str, Any], explicit: set[str], starts_targets: bool = True) -> tuple[dict[str, Any], set[str]]:
     """Return a command's options, and the names of those that were typed, as if its project had been given with --compose.
 
-    Raise UsageError if it is named in two ways. A command that `starts_targets` needs no project if it has a target.
+    Raise UsageError if it is named in two ways, or ambiguously. A command that `starts_targets` needs no project if it has a target.
     """
     arguments = [word for word in (options["target"], *(options.get("urls") or ())) if word]
     paths = list(filter(_names_project, arguments))
@@ -31,6 +41,8 @@ def select_project(options: Mapping[str, Any], explicit: set[str], starts_target
         raise UsageError(f"{used[0]} and {used[1]} both name the project", way_out="give one of them; to merge files: -f FILE -f FILE")
     if not all(files):
         raise UsageError("-f is empty", way_out="give a Compose file: -f compose.yaml")
+    if options.get("compose"):
+        return {**options, "compose": _read_compose(options["compose"])}, explicit
     if len(paths) == 1:
         compose = format_path(paths[0])
     elif paths or files:
@@ -41,6 +53,16 @@ def select_project(options: Mapping[str, Any], explicit: set[str], starts_target
         return dict(options), explicit
     target, *urls = [word for word in arguments if word not in paths] or [""]
     return {**options, "target": target, "urls": urls, "compose": compose, "file": []}, (explicit - {"file"}) | {"compose"}
+
+
+def _read_compose(value: str) -> str:
+    """Return the project or the path that --compose names. Raise UsageError if it could be either: one of them gets real faults."""
+    if not split_compose_files(value) and has_project(value):
+        copy, running = shlex.quote(format_path(value)), shlex.quote(format_project(value))
+        problem = f"--compose {shlex.quote(value)} could mean that folder, or a running project of that name"
+        hint = f"--compose {copy} tests a disposable copy, and --compose {running} attaches to the running project"
+        raise UsageError(problem, "nothing was touched", hint)
+    return read_project_name(value)
 
 
 def _names_project(argument: str) -> bool:

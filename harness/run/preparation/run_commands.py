@@ -85,7 +85,8 @@ def format_draft_command(plan: Plan) -> str:
 def format_look_command(plan: Plan, *options: str) -> str:
     """Return the `look` command for the plan's containers. It shows the unchanged project, since only `run` has --apply."""
     unchanged = msgspec.structs.replace(plan, apply="")
-    return shlex.join(["splitbrain", "look", *list_project_options(unchanged), *options])
+    offline = ["--offline"] if plan.offline else []
+    return shlex.join(["splitbrain", "look", *list_project_options(unchanged), *offline, *options])
 
 
 def format_run_command(plan: Plan, system: SystemReport, other_options: Sequence[str] = ()) -> str:

@@ -18,7 +18,8 @@ from splitbrain.harness.clusters.docker.copies.events import CONFIG_FILES, ENV_F
 from splitbrain.harness.clusters.docker.engine import RUN
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.run.preparation.project_selection import select_project
-from splitbrain.harness.store.plan import Plan, write_plan
+from splitbrain.harness.run.preparation.run_commands import format_look_command, list_project_options
+from splitbrain.harness.store.plan import Plan, read_plan, write_plan
 from splitbrain.harness.store.provenance import store_plan
 from splitbrain.harness.store.results import make_error_results
 from splitbrain.harness.testing import calls
@@ -56,7 +57,7 @@ def find_command(text):
     ("words", "files"),
     [
         *((words, PLAIN) for words in ("", ".", "compose.yaml", "--compose .", "--compose ../shop", "redis compose.yaml")),
-        *((words, ["db/docker-compose.yml"]) for words in ("db", "db/", "--compose ./db")),
+        *((words, ["db/docker-compose.yml"]) for words in ("db", "db/", "--compose ./db", "--compose db/", "--compose db//")),
         ("./etcd", ["etcd/compose.yaml"]),
         ("-f compose.yaml", ["compose.yaml"]),
         ("-f compose.yaml --file ci.yml", ["compose.yaml", "ci.yml"]),
@@ -73,8 +74,8 @@ def test_a_file_or_folder_means_a_copy(parse, command, words, files):
     [
         "run etcd",
         "search etcd",
-        "run --compose db",
-        "run --compose db/",
+        "run --compose src",
+        "run --compose project:db",
         "look --label a=b",
         "look --ssh-hosts h1",
         "look redis://127.0.0.1/a.json",
@@ -86,6 +87,36 @@ def test_a_file_or_folder_means_a_copy(parse, command, words, files):
 )
 def test_other_commands_start_no_copy(parse, line):
     assert not parse(line).compose_files
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+@pytest.mark.parametrize("name", ["db", "My Shop"])
+def test_a_name_that_a_folder_has_too_is_refused_with_both_spellings(parse, capsys, command, name):
+    Path(name).mkdir(exist_ok=True)
+    Path(name, "docker-compose.yml").write_text("services:\n")
+    assert parse(f"{command} --compose '{name}'") is None
+    copy, running = re.findall(r"--compose ('.*?'|\S+)", capsys.readouterr().err.partition("hint:")[2])
+    assert list_files(parse(f"{command} --compose {copy}")) == [f"{name}/docker-compose.yml"]
+    attached = parse(f"{command} --compose {running}")
+    assert attached.is_borrowed and attached.compose == name
+    assert parse(shlex.join([command, *list_project_options(attached)])).compose == name
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+@pytest.mark.parametrize("value", ["missing/", "src/", "project:", "project:db/", "project:compose.yaml"])
+def test_a_path_never_attaches(parse, command, value):
+    assert parse(f"{command} --compose {value}") is None
+
+
+def test_a_stored_run_on_a_project_with_a_slash_stays_attached():
+    write_plan(Plan("etcd", compose="db/"), Path("src/plan.toml"))
+    plan = read_plan(Path("src/plan.toml"), of_run=True)
+    assert plan.compose == "db" and plan.is_borrowed
+
+
+def test_look_can_be_kept_from_building_also_where_a_run_suggests_it(parse):
+    suggested = format_look_command(parse("run --offline"))
+    assert parse(suggested.removeprefix("splitbrain ")).offline and not parse("look").offline
 
 
 def test_a_run_folder_stays_one_even_with_a_compose_file():
@@ -133,7 +164,7 @@ def test_a_near_miss_prints_a_command_that_works(parse, capsys, folder, line, fi
     assert list_files(parse(find_command(capsys.readouterr().err)))[0] == first
 
 
-@pytest.mark.parametrize(("name", "files"), [("shop", PLAIN), ("db/", ["db/docker-compose.yml"]), ("other", [])])
+@pytest.mark.parametrize(("name", "files"), [("shop", PLAIN), ("db", ["db/docker-compose.yml"]), ("other", [])])
 def test_a_project_that_is_not_running_leads_to_its_folder_and_never_to_a_copy(parse, name, files):
     with pytest.raises(UsageError) as error:
         _in_project([{"Labels": {PROJECT: "sb-abc123", RUN: "abc123"}}], Plan("", compose=name).attach)

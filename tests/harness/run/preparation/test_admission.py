@@ -2,7 +2,10 @@
 
 import asyncio
 import contextlib
+import io
+import re
 import socket
+import sys
 import time
 from types import SimpleNamespace
 
@@ -38,6 +41,7 @@ from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.plan import Plan, format_plan, plan_from_mapping
 from splitbrain.harness.store.resolve import make_target
 from splitbrain.targets.preflight_errors import diagnose_no_answer
+from tests.harness.clusters.url.test_urls import Terminal
 from tests.nemeses.schedule_drivers import make_driver
 
 REACH = Survey(reaches=("the replica db2",), hidden=("triggers, without the privilege TRIGGER",))
@@ -101,6 +105,7 @@ def system(tmp_path, monkeypatch):
     with socket.create_server(("127.0.0.1", 0)) as listener:
         url = f"postgresql://app@127.0.0.1:{listener.getsockname()[1]}/shop"
         fake.run, fake.places = run, {"url": [url], "compose": ["--compose", "shop"], "named": ["postgres", "--compose", "shop"]}
+        fake.url = url
         yield fake
 
 
@@ -116,9 +121,31 @@ everywhere = pytest.mark.parametrize("place", ["url", "compose", "named"])
 every_command = pytest.mark.parametrize("mode", [[], ["--isolation-table"]], ids=["run", "table"])
 
 
-@everywhere
 @every_command
-def test_reach_is_shown_and_only_a_risk_needs_consent(system, capsys, place, mode):
+def test_a_run_by_url_needs_consent_and_is_as_gentle_on_loopback(system, capsys, mode):
+    system.answers = [REACH]
+    assert not system.run(system.url, *mode)
+    shown, _, error = capsys.readouterr().err.partition("error: ")
+    assert "also reached: the replica db2" in shown and "--yes" in error
+    assert system.run(system.url, *mode, "--yes") and all(plan.rate == 50 for plan in system.plans)
+
+
+@every_command
+@pytest.mark.parametrize("words", ["--compose shop", "postgres --compose shop", "--label shop", "--containers shop"])
+@pytest.mark.parametrize(("answer", "more", "writes"), [("y", [], True), ("", [], False), ("", ["--yes"], True), (None, [], True)])
+def test_an_attached_run_says_so_and_asks_at_a_terminal(system, monkeypatch, mode, words, answer, more, writes):
+    system.answers = [Survey()]
+    monkeypatch.setattr(sys, "stdin", io.StringIO() if answer is None else Terminal(f"{answer}\n"))
+    monkeypatch.setattr(sys, "stderr", Terminal())
+    assert system.run(*words.split(), *mode, *more) == writes
+    shown = sys.stderr.getvalue()
+    assert re.search(r"attached to the running .*shop", shown)
+    assert shown.count("[y/N]") == (answer is not None and not more)
+
+
+@pytest.mark.parametrize("place", ["compose", "named"])
+@every_command
+def test_reach_is_shown_and_only_a_risk_needs_consent_in_a_script(system, capsys, place, mode):
     words = [*system.places[place], *mode]
     for survey, more, writes in ((REACH, [], True), (RISK, [], False), (RISK, ["--yes"], True)):
         system.answers = [survey]
@@ -138,7 +165,7 @@ def test_unsafe_system_is_refused_even_with_yes(system, capsys, place, mode):
 
 @everywhere
 def test_application_keeps_its_share_of_the_connections(system, capsys, place):
-    words, system.answers = system.places[place], [Survey(free_connections=6)]
+    words, system.answers = [*system.places[place], "--yes"], [Survey(free_connections=6)]
     assert system.run(*words) and system.plans[-1].threads(1) == (3 if place == "url" else 2)
     assert place != "url" or ("3 clients instead of 6" in capsys.readouterr().err and system.plans[-1].admission.connections == 3)
     assert not system.run(*words, "--concurrency", "4") and "--concurrency 3" in capsys.readouterr().err
@@ -221,7 +248,7 @@ def test_wait_is_bounded_and_a_wrong_password_is_not_waited_for(system, capsys, 
 def test_closed_port_is_tried_again(system, monkeypatch):
     failures, system.answers = [StartingError("it cannot be reached")] * 2, [Survey()]
     monkeypatch.setattr(session, "_check_reachable", lambda server: failures and reraise(failures.pop()))
-    assert system.run(*system.places["url"]) and not failures
+    assert system.run(system.url, "--yes") and not failures
 
 
 @pytest.mark.parametrize(
@@ -327,7 +354,7 @@ def test_server_that_answers_is_not_probed_again_while_another_is_waited_for(sys
     monkeypatch.setattr(session, "_check_reachable", check_reachable)
     monkeypatch.setattr(session, "_hangs_up", probe)
     system.answers = [*[SetupError("it closes the connection")] * 5 * (absence == "hangs up"), Survey()]
-    assert system.run("postgresql://app@127.0.0.1:1,127.0.0.1:2/shop") and probes.count(1) <= 2 < probes.count(2)
+    assert system.run("postgresql://app@127.0.0.1:1,127.0.0.1:2/shop", "--yes") and probes.count(1) <= 2 < probes.count(2)
 
 
 def test_table_with_yes_names_a_failed_check_and_refuses_a_silent_system(system, capsys):

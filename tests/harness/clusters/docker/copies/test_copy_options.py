@@ -56,7 +56,7 @@ def test_files_mean_a_copy_and_are_printed_with_the_same_meaning(value, names):
     assert read_option(plan.compose_options["--compose"]).compose_files == plan.compose_files
 
 
-@pytest.mark.parametrize("value", ["db", "My.Shop", "shop/"])
+@pytest.mark.parametrize("value", ["db", "My.Shop"])
 def test_a_project_name_attaches_even_if_a_file_has_it(value):
     plan = read_option(value)
     assert (plan.attach.compose, plan.compose_files, plan.is_borrowed) == (value, [], True)
