@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from pathlib import PurePosixPath
+from types import MappingProxyType
 from typing import Any, NamedTuple
 
 import msgspec
@@ -30,12 +31,16 @@ class Erasure(NamedTuple):
     system    those of the tested system that have data, including helpers such as ZooKeeper
     holders   those of them that have the clients' writes
     is_in_memory  the system is set to store nothing
+    named_by_host  the services whose data depends on a generated host name, which `up` changes
+    left_behind    those of them whose new containers find no data at all -> the folder that has the old name
     """
 
     services: Mapping[str, ServiceStorage]
     system: Sequence[str]
     holders: Sequence[str]
     is_in_memory: bool = False
+    named_by_host: Sequence[str] = ()
+    left_behind: Mapping[str, str] = MappingProxyType({})
 
     def list_erased(self, service: str) -> list[Place]:
         """Return the service's data folders that did not survive."""
@@ -44,12 +49,12 @@ class Erasure(NamedTuple):
     @property
     def has_hit_holders(self) -> bool:
         """Whether some node has lost data that clients wrote."""
-        return self.is_total or any(map(self.list_erased, self.holders))
+        return self.is_total or any(service in self.left_behind or self.list_erased(service) for service in self.holders)
 
     @property
     def is_total(self) -> bool:
         """Whether no node has kept anything that clients wrote."""
-        return bool(self.holders) and all(_is_emptied(self.services[service]) for service in self.holders)
+        return bool(self.holders) and all(name in self.left_behind or _is_emptied(self.services[name]) for name in self.holders)
 
     @property
     def is_throwaway(self) -> bool:
@@ -73,7 +78,8 @@ def read_erasure(events: Events) -> Erasure | None:
     # A node without a known folder may be a router, whose data is on nodes that serve no clients.
     with_folders = [name for name in system if services[name].data_folders] or system
     holders = [name for name in with_folders if name in serving] or with_folders
-    return Erasure(services, system, holders, bool(subject.get("cache")))
+    named_by_host = [name for name in subject.get("named_by_host", ()) if name in services]
+    return Erasure(services, system, holders, bool(subject.get("cache")), named_by_host, subject.get("host_named_folders", {}))
 
 
 def explains_loss(erasure: Erasure, accounts: Sequence[AtEnd]) -> bool:

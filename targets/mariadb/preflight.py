@@ -157,7 +157,9 @@ async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
     if not is_by_url(options):
         accesses = [Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)) for node in nodes]
         absent = await layout.find_absent_members(accesses, primaries, is_group)
-        survey = survey._replace(absent_members=absent, data_folders=await layout.read_data_folders(accesses))
+        folders = await layout.read_data_folders(accesses)
+        datadirs = {node: {f"{own[0]}/": ""} for node, own in folders.items()}  # logs with different names may share a folder
+        survey = survey._replace(absent_members=absent, data_folders=folders, data_paths=datadirs)
     return reach.add_to(survey)
 
 

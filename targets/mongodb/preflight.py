@@ -18,7 +18,7 @@ from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import display_name, display_names, serving_nodes
-from splitbrain.targets.membership import list_absent_members
+from splitbrain.targets.membership import list_absent_members, parse_host
 from splitbrain.targets.mongodb import collection, topology
 from splitbrain.targets.mongodb.connection import (
     APP_NAME,
@@ -101,7 +101,8 @@ def add_members(survey: Survey, states: Mapping[Node, ServerState], site: Site) 
     hosts = [host for hello in greetings for kind in ("hosts", "passives", "arbiters") for host in hello.get(kind, ())]
     nodes = [node for node in site.nodes if node not in topology.list_routers(site)]
     folders = {node.name: (state.data_folder,) for node, state in states.items() if state.data_folder.startswith("/")}
-    return survey._replace(absent_members=list_absent_members(hosts, nodes), data_folders=folders)
+    stored_hosts = tuple(sorted({parse_host(host).partition(".")[0] for host in hosts}))  # the set's configuration is in its data
+    return survey._replace(absent_members=list_absent_members(hosts, nodes), data_folders=folders, stored_hosts=stored_hosts)
 
 
 async def _read_data_folder(connection: MongoConnection, facts: ServerFacts) -> str:

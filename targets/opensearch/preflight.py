@@ -51,7 +51,7 @@ async def inspect_opensearch(site: Site, options: Mapping[str, Any]) -> Survey:
             if not is_by_url(options):
                 node_of = {each["name"]: node.name for node, each in zip(nodes, greetings, strict=True)}
                 absent = tuple(sorted(each["name"] for each in state["nodes"].values() if each["name"] not in node_of))
-                survey = survey._replace(absent_members=absent, data_folders=await _read_data_folders(connection, node_of))
+                survey = await _add_data_folders(survey._replace(absent_members=absent), connection, node_of)
             return await _add_data_and_faults(survey, connection, 0 if is_by_url(options) else len(nodes))
     except Denied as error:
         raise AccessError(
@@ -59,17 +59,21 @@ async def inspect_opensearch(site: Site, options: Mapping[str, Any]) -> Survey:
         ) from error
 
 
-async def _read_data_folders(connection: SearchConnection, node_of: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
-    """Return node -> its `path.data`, given the node of each member's name; {} if this user may not ask."""
+async def _add_data_folders(survey: Survey, connection: SearchConnection, node_of: Mapping[str, str]) -> Survey:
+    """Return the survey with each node's `path.data` and its own folder in that, if this user may ask. `node_of` is by members' names."""
     try:
         members = (await connection.ask("GET", "/_nodes/stats/fs")).get("nodes", {})
     except (Definite, Indefinite):
-        return {}
-    return {
-        node_of[member["name"]]: tuple(re.sub(r"/nodes/\d+$", "", disk["path"]) for disk in disks)
+        return survey
+    paths = {
+        node_of[member["name"]]: [disk["path"] for disk in disks]
         for member in members.values()
         if member.get("name") in node_of and (disks := member.get("fs", {}).get("data"))
     }
+    return survey._replace(
+        data_folders={node: tuple(re.sub(r"/nodes/\d+$", "", path) for path in own) for node, own in paths.items()},
+        data_paths={node: {f"{path}/": "" for path in own} for node, own in paths.items()},
+    )
 
 
 async def check_login(access: Access, port: str) -> None:

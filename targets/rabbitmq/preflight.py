@@ -107,13 +107,17 @@ async def read_queues_and_policies(site: Site, options: Mapping[str, Any]) -> tu
 
 def _add_members(survey: Survey, members: ApiRecords, nodes: Sequence[Node]) -> Survey:
     """Return the survey with the absent members and the data folders. A node's feature flags are beside its `db_dir`."""
-    folders = {
-        node.name: (posixpath.dirname(member["db_dir"]),)
+    own_folders = {
+        node.name: member["db_dir"]
         for member in members
         for node in nodes
         if member.get("db_dir") and (len(members) == 1 or is_address_of(member["name"], node))
     }
-    return survey._replace(absent_members=list_absent_members([each["name"] for each in members], nodes), data_folders=folders)
+    return survey._replace(
+        absent_members=list_absent_members([each["name"] for each in members], nodes),
+        data_folders={node: (posixpath.dirname(folder),) for node, folder in own_folders.items()},
+        data_paths={node: {f"{folder}/": ""} for node, folder in own_folders.items()},
+    )
 
 
 def parse_management_url(text: str) -> SplitResult:

@@ -22,6 +22,7 @@ from splitbrain.targets.database import REQUEST_ERRORS, display_name, display_na
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer, login_hint
 from splitbrain.targets.redis import members
 from splitbrain.targets.redis.connection import RedisConnection
+from splitbrain.targets.redis.data_paths import read_data_paths
 from splitbrain.targets.redis.memory import EVICT_HINT, Memory, assess_memory
 from splitbrain.targets.redis.reach import ServerFacts, add_reach, read_facts
 from splitbrain.targets.redis.sentinels import ELECTION_S, describe_coordination
@@ -159,6 +160,9 @@ async def _add_limits(report: Survey, site: Site, infos: InfoByNode, options: Ma
     report = report._replace(connections_per_client=1 if options["reads"] == "primary" else 2)
     folders = {access.node.name: (server.config or {}).get("dir") for access, server in zip(accesses, servers, strict=True)}
     report = report._replace(data_folders={node: (folder,) for node, folder in folders.items() if folder})
+    if not is_by_url(options):
+        by_node = {access.node.name: server for access, server in zip(accesses, servers, strict=True)}
+        report = report._replace(data_paths=await read_data_paths(site, options, by_node))
     if all(map(is_persistence_switched_off, servers)):
         report = report._replace(cache='save ""')
     report = report._replace(has_default_persistence=all(map(has_default_persistence, servers)))

@@ -18,6 +18,7 @@ from splitbrain.targets.redis.memory import MIB
 from splitbrain.targets.redis.topology import ask
 
 SETTINGS = ("notify-keyspace-events", "maxclients", "min-replicas-to-write", "stop-writes-on-bgsave-error", "save", "appendfsync", "dir")
+FILE_SETTINGS = ("dbfilename", "appenddirname", "appendfilename")
 REPLICA_SETTINGS = ("replica-ignore-maxmemory",)
 RUN_EVENTS = frozenset("Ag$lszno")  # the classes of keyspace events that a run causes: all, generic, by type, new or overwritten key
 TRIGGER_MODULES = re.compile(r"module:name=(rg|redisgears\w*),")
@@ -50,7 +51,7 @@ async def read_facts(access: Access, info: Mapping[str, str]) -> ServerFacts:
             return None
 
     config: dict[str, str] | None = {}
-    for name in (*SETTINGS, *REPLICA_SETTINGS * (info["role"] != "master")):  # before Redis 7, CONFIG GET takes only one
+    for name in (*SETTINGS, *FILE_SETTINGS, *REPLICA_SETTINGS * (info["role"] != "master")):  # before Redis 7, one at a time
         if config is not None:
             reply = await ask_if_allowed("CONFIG", "GET", name)
             config = None if reply is None else config | dict(zip(reply[::2], reply[1::2], strict=True))

@@ -17,6 +17,7 @@ from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES, E
 from splitbrain.harness.check.losses.write_fates import Write, find_fates, take_sample
 from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES, TORN_FILE, select_repairs
 from splitbrain.harness.check.remedies.retention import select_retention_fixes
+from splitbrain.harness.check.remedies.shared_data import list_shared_data_risks
 from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
 from splitbrain.harness.core.fixes import RISKS_EVENT, Fix, FoundRisk, Mechanism, RecordedRisks
@@ -83,7 +84,7 @@ def list_open_risks(run: Path, failure: Failure) -> list[Fix]:
 def list_standing_risks(events: Events) -> list[Fix]:
     """Return the risks that this run recorded, and that no failure provokes."""
     serving = _list_serving(events)
-    return [_make_fix(found, "", serving, events) for found in _read_recorded(events).standing]
+    return [*list_shared_data_risks(events), *(_make_fix(found, "", serving, events) for found in _read_recorded(events).standing)]
 
 
 def list_outage_risks(events: Events) -> list[Fix]:

@@ -7,6 +7,7 @@ from pathlib import PurePosixPath
 
 from splitbrain.harness.check.losses.erased_loss import has_lost_as_throwaway
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES
+from splitbrain.harness.check.remedies.host_names import list_host_name_fixes
 from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES
 from splitbrain.harness.clusters.attached.data_folders import SHARED_FOLDER
 from splitbrain.harness.core.aliases import format_name_list
@@ -35,11 +36,12 @@ UNKNOWN_FOLDER = Fix(
 
 
 def add_volume_fixes(events: Events, results: Results) -> None:
-    """Put the volumes that were missing among the results' fixes, or among their cures if the loss failed nothing."""
+    """Put the missing volumes and host names among the results' fixes, or among their cures if the loss failed nothing."""
     erasure = read_erasure(events)
     if erasure is None:
         return
-    fixes = list_volume_fixes(erasure, events)
+    host_names = list_host_name_fixes(erasure, MECHANISM)
+    fixes = [*list_volume_fixes(erasure, events), *host_names]
     if has_lost_as_throwaway(results):
         results.cures += fixes
     elif results.valid is not False:
@@ -48,27 +50,27 @@ def add_volume_fixes(events: Events, results: Results) -> None:
         # Whatever is lost also fits the settings about syncing and replication. Only a system that stores nothing needs them too.
         coincidental = LOSS_RULES.keys() - ({"crash"} if erasure.is_in_memory else set())
         results.fixes = [*fixes, *(fix for fix in results.fixes if fix.mechanism not in coincidental)]
-    elif not BROKEN_NODE_TYPES.isdisjoint(results.broken) and not results.fixes:
-        results.fixes = fixes
+    elif not BROKEN_NODE_TYPES.isdisjoint(results.broken):
+        results.fixes = [*host_names, *results.fixes] if results.fixes else fixes
 
 
 def list_volume_fixes(erasure: Erasure, events: Events) -> list[Fix]:
     """Return a fix for each erased folder of the system. One that kept only its helper's data, or only its own, might not start."""
-    services_by_flaw: dict[tuple[Place, str, str], list[str]] = {}
+    services_by_flaw: dict[tuple[Place, str, str, str], list[str]] = {}
     for service in erasure.system:
         storage = erasure.services[service]
         for place in erasure.list_erased(service):
-            flaw = (place, _describe_place(storage, place), _find_obstacle(storage, place))
+            flaw = (place, _describe_place(storage, place), _choose_mount_point(storage, place), _find_obstacle(storage, place))
             services_by_flaw.setdefault(flaw, []).append(service)
     if not services_by_flaw:
-        return [UNKNOWN_FOLDER] if erasure.is_total else []
+        return [UNKNOWN_FOLDER] if erasure.is_total and not erasure.left_behind else []
     roles = find_nodes_event(events)["roles"]
     fixes = []
-    for (place, where, obstacle), services in services_by_flaw.items():
+    for (place, where, point, obstacle), services in services_by_flaw.items():
         says = f"`down` and `up` erase {place.folder} of {format_name_list(services)}: {where}"
         nodes = [node for node, service in roles.items() if service in services]
-        change = Change(PROGRAM, (_choose_mount_point(place),), _write_caution(place), obstacle)
-        fixes.append(Fix(says, _write_action(place, services), MECHANISM, cost=COST, nodes=nodes, change=change))
+        change = Change(PROGRAM, (point,), _write_caution(place), obstacle)
+        fixes.append(Fix(says, _write_action(place, point, services), MECHANISM, cost=COST, nodes=nodes, change=change))
     return fixes
 
 
@@ -97,13 +99,18 @@ def _name_mount(storage: ServiceStorage, point: str) -> str:
     return f"the {noun} at {point}"
 
 
-def _choose_mount_point(place: Place) -> str:
-    """An anonymous volume would cover any mount above it. Where the copy has added one, the server is known to start with it."""
-    return place.point or place.folder
+def _choose_mount_point(storage: ServiceStorage, place: Place) -> str:
+    """Return the point of the mount that holds the data, since that would cover any above it; or else the data folder itself.
+
+    The server is known to start with a volume that the copy has added. But Docker fills a volume only once, so one that covers files of
+    the image would hide those of each later image.
+    """
+    if place.backing is not Backing.LAYER or place.point in storage.empty_points:
+        return place.point
+    return place.folder
 
 
-def _write_action(place: Place, services: Sequence[str]) -> str:
-    point = _choose_mount_point(place)
+def _write_action(place: Place, point: str, services: Sequence[str]) -> str:
     volume = "a new named volume" if len(services) == 1 else "a new named volume for each"
     if point == "/":
         return f"Move the data of {format_name_list(services)} to a folder of its own, and mount {volume} there"
@@ -125,6 +132,13 @@ def _find_obstacle(storage: ServiceStorage, place: Place) -> str:
         return "an override cannot remove a tmpfs"
     if storage.borrows_mounts:
         return "a volume of its own could hide one that the service shares through volumes_from"
-    if SHARED_FOLDER.fullmatch(_choose_mount_point(place)) and not place.point:
-        return f"a volume at {place.folder} would also cover the image's own files"
+    point = _choose_mount_point(storage, place)
+    if place.backing is not Backing.LAYER or point in storage.empty_points:
+        return ""
+    if SHARED_FOLDER.fullmatch(point):
+        return f"a volume at {point} would also cover the image's own files"
+    if storage.user and point != place.point:
+        return (
+            f"a new volume at {point} belongs to root unless the image has that folder, so first let the image create it for {storage.user}"
+        )
     return ""

@@ -33,8 +33,7 @@ SHARED_FOLDER = re.compile(r"/|/(home|mnt|opt|run|srv|tmp|usr(/local)?(/share|/v
 INNER_FOLDER = re.compile(r"(/member(/wal|/snap)?|/appendonlydir|/version-2|/jetstream/[^/]+/streams(/.*)?)$")
 ABSOLUTE_PATH = re.compile(r"(?<![^\s=,])/[^\s=,]+")
 GENERAL_VARIABLE = re.compile(r"\w*(HOME|PWD|PATH|TMPDIR)")
-
-GENERATED_HOST_NAME = re.compile(r"[0-9a-f]{12}")  # the beginning of a container's id
+HOST_NAME_PLACEHOLDER = "HOSTNAME"
 
 
 def is_within(path: str, folder: str) -> bool:
@@ -49,7 +48,7 @@ def find_mount_point(container: Container, path: str) -> str:
 
 def derive_data_folders(container: Container, opened: Iterable[str], changed: Iterable[str] = ()) -> tuple[str, ...]:
     """Return the folders of the data among the files that a container has `opened` for writing, or that have `changed` in it."""
-    files = {path for path in filter(_may_be_data, opened) if DATA_WORD.search(path) or not is_within(path, "/var/log")}
+    files = set(select_data_files(opened))
     # An entry script, or the owner's editor, may have written a closed file. So its place or its name must suggest data too.
     closed = list(filter(_may_be_data, changed))
     files.update(path for path in closed if _is_in_data_volume(container, path))
@@ -62,9 +61,21 @@ def derive_data_folders(container: Container, opened: Iterable[str], changed: It
     return tuple(sorted({_choose_folder(container, outermost, folders, named) for outermost, folders in groups.items()}))
 
 
-def has_data_named_by_host(host_name: str, opened: Iterable[str]) -> bool:
-    """Return whether an open data file is named after a generated host name, as RabbitMQ's folder and MySQL's relay log are by default."""
-    return GENERATED_HOST_NAME.fullmatch(host_name) is not None and any(host_name in path for path in filter(_may_be_data, opened))
+def select_data_files(opened: Iterable[str]) -> tuple[str, ...]:
+    """Return those of the files that are open for writing which hold data."""
+    return tuple(sorted({path for path in filter(_may_be_data, opened) if DATA_WORD.search(path) or not is_within(path, "/var/log")}))
+
+
+def find_host_named_folder(container: Container) -> str:
+    """Return the folder that has all open data files and is named after a generated host name, as RabbitMQ's is; else "".
+
+    A new container does not find that data. The name is replaced by a placeholder, since it differs in each copy.
+    """
+    name, files = container.generated_host_name, container.open_data_files
+    if not name or not files:
+        return ""
+    before, found, after = posixpath.commonpath([posixpath.dirname(path) for path in files]).partition(name)
+    return before + HOST_NAME_PLACEHOLDER + after.partition("/")[0] if found else ""
 
 
 def add_data_risk(container: Container, answered: Sequence[str] = ()) -> Container:

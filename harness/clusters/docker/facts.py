@@ -30,7 +30,7 @@ from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.health_watchers import find_health_watchers
 from splitbrain.harness.clusters.docker.helper import run_once
 from splitbrain.harness.clusters.docker.images import helper_tag
-from splitbrain.harness.clusters.docker.storage import add_storage, probe_files
+from splitbrain.harness.clusters.docker.storage import add_storage, find_uninspected_sharers, probe_files
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.restarts import read_restart_policy
@@ -73,8 +73,12 @@ def _add_data_facts(
     with engine.translate_errors("inspecting the containers' files"):
         probed = probe_files(engine, inspections, pids, is_local=any(pids.values()) and _are_local(processes_by_node))
         watchers = find_health_watchers(engine, inspections)
+        sharers = find_uninspected_sharers(engine, inspections)
         stored = {name: add_storage(engine, container, inspections[name], probed[name]) for name, container in facts.items()}
-    return {name: msgspec.structs.replace(container, health_watcher=watchers.get(name, "")) for name, container in stored.items()}
+    return {
+        name: msgspec.structs.replace(container, health_watcher=watchers.get(name, ""), uninspected_sharers=sharers[name])
+        for name, container in stored.items()
+    }
 
 
 def read_listening_ports(engine: Engine, inspections: Mapping[str, Mapping[str, Any]]) -> dict[str, tuple[int, ...]]:
@@ -89,9 +93,12 @@ def list_processes(engine: Engine, inspection: Mapping[str, Any]) -> list[str]:
 
 
 def read_small_file(engine: Engine, container: str, path: str, max_bytes: int) -> str | None:
-    """Return the text of a file in a container, or None if it is missing, too large or not text."""
+    """Return the text of a file in a container, or None if it is missing, too large or not text. Links are followed."""
     try:
         stream, stat = engine.api.get_archive(container, path)
+        if stat.get("linkTarget"):  # the Engine has resolved all links, within the container
+            b"".join(stream)  # it locks the container until the archive is read
+            stream, stat = engine.api.get_archive(container, stat["linkTarget"])
         if stat["size"] > max_bytes:
             return None
         with tarfile.open(fileobj=io.BytesIO(b"".join(stream))) as tar:

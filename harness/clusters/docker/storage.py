@@ -5,20 +5,23 @@ from __future__ import annotations
 import inspect
 import json
 import os
+import posixpath
 from collections.abc import Mapping
 from typing import Any
 
 import msgspec
 
-from splitbrain.harness.clusters.attached.data_folders import derive_data_folders, has_data_named_by_host
+from splitbrain.harness.clusters.attached.data_folders import derive_data_folders, select_data_files
 from splitbrain.harness.clusters.attached.restart_risks import Inspected
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import run_once
 from splitbrain.harness.clusters.docker.images import helper_tag
+from splitbrain.harness.clusters.docker.states import SERVICE
 from splitbrain.harness.core.protocols.containers import Container, parse_start_time
 from splitbrain.harness.core.util import file_probe
 
 MEMORY_KINDS = ("tmpfs", "ramfs")
+SHORT_ID_LENGTH = 12
 NOTHING_PROBED: Mapping[str, Any] = {"mountinfo": "", "opened": (), "changed": (), "is_complete": False}
 
 
@@ -47,8 +50,61 @@ def add_storage(engine: Engine, container: Container, inspection: Inspected, pro
     mounts = parse_mounts(probed["mountinfo"], inspection) or list_declared_mounts(engine, inspection)
     container = msgspec.structs.replace(container, mounts=mounts, hides_files=not probed["is_complete"])
     opened, changed = ([path.encode(errors="replace").decode() for path in probed[key]] for key in ("opened", "changed"))
-    is_named = has_data_named_by_host(inspection.get("Config", {}).get("Hostname", ""), opened)
-    return msgspec.structs.replace(container, data_folders=derive_data_folders(container, opened, changed), names_data_by_host=is_named)
+    files, host_name = select_data_files(opened), _find_generated_host_name(inspection)
+    return msgspec.structs.replace(
+        container,
+        data_folders=derive_data_folders(container, opened, changed),
+        open_data_files=files,
+        generated_host_name=host_name,
+        names_data_by_host=bool(host_name) and any(host_name in path for path in files),
+        host_places=_locate_mounts(probed["mountinfo"], inspection),
+    )
+
+
+def _find_generated_host_name(inspection: Inspected) -> str:
+    """Docker takes the beginning of the container's id, or that of the container whose network it uses."""
+    name = str(inspection.get("Config", {}).get("Hostname", ""))
+    network_owner = (inspection.get("HostConfig") or {}).get("NetworkMode", "").partition("container:")[2]
+    return name if name in (inspection.get("Id", "")[:SHORT_ID_LENGTH], network_owner[:SHORT_ID_LENGTH]) else ""
+
+
+def _locate_mounts(mountinfo: str, inspection: Inspected) -> dict[str, str]:
+    """Return `Container.host_places`. The mount table also sees through links, and through volumes that stand for a host folder."""
+    requested = (inspection.get("HostConfig") or {}).get("Mounts") or ()
+    subpaths = {mount["Target"]: (mount.get("VolumeOptions") or {}).get("Subpath", "") for mount in requested}
+    places = {
+        mount["Destination"]: posixpath.normpath(posixpath.join(mount["Source"], subpaths.get(mount["Destination"], "")))
+        for mount in inspection.get("Mounts") or ()
+        if mount.get("RW") and mount.get("Source")
+    }
+    for line in mountinfo.splitlines():
+        device, root, point = map(file_probe.unescape_path, line.split(" ")[2:5])
+        if point in places:
+            places[point] = device + root
+    return places
+
+
+def find_uninspected_sharers(engine: Engine, inspections: Mapping[str, Inspected]) -> dict[str, dict[str, dict[str, str]]]:
+    """Return node -> its `Container.uninspected_sharers`."""
+    inspected = {inspection["Id"] for inspection in inspections.values()}
+    others = [other for other in engine.api.containers() if other["Id"] not in inspected]
+    sharers: dict[str, dict[str, dict[str, str]]] = {node: {} for node in inspections}
+    for node, inspection in inspections.items():
+        own_points = _map_writable_sources(inspection)
+        for other in others:
+            if other.get("ImageID") != inspection.get("Image"):
+                continue
+            name = (other.get("Labels") or {}).get(SERVICE) or other["Names"][0].lstrip("/")
+            for source, point in _map_writable_sources(other).items():
+                if source in own_points:
+                    sharers[node].setdefault(own_points[source], {})[name] = point
+    return sharers
+
+
+def _map_writable_sources(container: Inspected) -> dict[str, str]:
+    """Return a volume's name, or a path on the host -> its mount point."""
+    mounts = [mount for mount in container.get("Mounts") or () if mount.get("RW") and mount.get("Type") in ("volume", "bind")]
+    return {mount.get("Name") or mount["Source"]: mount["Destination"] for mount in mounts}
 
 
 def parse_mounts(mountinfo: str, inspection: Inspected) -> dict[str, str]:

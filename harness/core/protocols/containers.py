@@ -51,10 +51,14 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     calls      the names of the containers to which it had a connection; only Docker tells this
     host_names its host name and its aliases in networks; only Docker tells these
     data_folders  the folders in which its processes are seen to write data, whatever program they run
-    names_data_by_host  the path of a data file has the host name that Docker has made up, which a new container does not get
+    open_data_files  those of their files that are open for writing; only Docker tells these
+    generated_host_name  its host name, if Docker has made that up; a new container then gets another
+    names_data_by_host  the path of one of its `open_data_files` has that name
     hides_files  its files could not be listed, so `data_folders` may lack some
     mounts     mount point -> "" if a restart keeps its files, or else what it is: "a tmpfs, which a restart empties"
     mount_sources  each of `volumes` -> the volume's name, or the path on the host; only Docker tells these
+    host_places  the point of each writable volume or bind mount -> a path that is equal for all mounts of the same folder on the host
+    uninspected_sharers  such a point -> other running containers of its image that write to the same source, each with its own point
     health_watcher  what may restart it once it seems unhealthy, such as "a liveness probe"; "" if nothing was found
     memory_limit  the bytes of memory that it may use; 0 if it has no limit. Only Docker tells this
     secrets    path -> content of its Compose secrets, and of the files that its command reads with `$(cat …)`
@@ -90,6 +94,10 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     memory_limit: int = 0
     has_fixed_address: bool = False
     secrets: Mapping[str, str] = {}
+    open_data_files: tuple[str, ...] = ()
+    generated_host_name: str = ""
+    host_places: Mapping[str, str] = {}
+    uninspected_sharers: Mapping[str, Mapping[str, str]] = {}
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "processes", tuple(map(strip_emulator, self.processes)))
@@ -239,6 +247,9 @@ class Survey(NamedTuple):
     manager     the program that fails over, such as Patroni or Sentinel; "" if there is none, or the servers do that themselves
     absent_members  the hosts, by name or address, that the servers list as members but that are not among the nodes
     data_folders  node -> the folders in which its server says that it keeps data; a node that does not tell is left out
+    data_paths  for servers that can share those folders: node -> each file, or folder with a final slash, that it needs for itself ->
+                "", or the NAME=VALUE with which it would begin to write that
+    stored_hosts  the host names by which the data refers to its own servers, so that a server with another name is no member
     cache       the setting by which every server's persistence is explicitly switched off; "" if there is none
     without_data  the nodes that look like its servers but store nothing, such as arbiters
     replicas    how many nodes will hold the run's data; 0 if all do. With 1, the rows await no takeover
@@ -280,6 +291,8 @@ class Survey(NamedTuple):
     has_default_persistence: bool = False
     replicas: int = 0
     without_replica: tuple[str, ...] = ()
+    data_paths: Mapping[str, Mapping[str, str]] = {}
+    stored_hosts: tuple[str, ...] = ()
 
 
 def parse_start_time(text: object) -> float:

@@ -43,6 +43,8 @@ class ServiceStorage(msgspec.Struct, omit_defaults=True):
     data_mounts    the lasting ones that are meant for data, as far as their kinds and paths tell
     data_folders   where its containers were seen to write data
     borrows_mounts it has `volumes_from`
+    empty_points   the LAYER points at which its image has no files, so that a volume there hides nothing
+    user           the user that its containers start as; "" for root
     """
 
     mounts: dict[str, Backing] = {}
@@ -51,6 +53,8 @@ class ServiceStorage(msgspec.Struct, omit_defaults=True):
     borrows_mounts: bool = False
     containers: int = 1
     has_restart_policy: bool = False
+    empty_points: list[str] = []
+    user: str = ""
 
 
 class ProjectStorage(msgspec.Struct):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import msgspec
+
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.run.preparation.decision import Decision
@@ -18,7 +20,9 @@ def record_subject(decision: Decision, application: str, events: EventLog) -> No
     with_data = sorted({row.service for row in system.nodes if not row.stores_nothing and (row.serves or row.data_folders)})
     says = f"{application} on {name}" if application else name
     named_by_host = sorted({row.service for row in system.nodes if row.names_data_by_host})
-    storage = {"with_data": with_data, "data_folders": _list_data_folders(system), "named_by_host": named_by_host}
+    storage: dict[str, object] = {"with_data": with_data, "data_folders": _list_data_folders(system), "named_by_host": named_by_host}
+    storage["host_named_folders"] = {row.service: row.host_named_folder for row in system.nodes if row.host_named_folder}
+    storage["shared_data"] = msgspec.to_builtins(system.shared_data)
     events.emit("subject", {"says": says, **storage, "cache": system.cache})
     if system.absent_members:
         events.emit("warning", {"says": describe_absent_members(system)})

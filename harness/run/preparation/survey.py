@@ -23,7 +23,8 @@ from splitbrain.harness.clusters.admission import (
     fit_survey_to_copy,
     note_missing_survey,
 )
-from splitbrain.harness.clusters.attached.data_folders import add_data_risk
+from splitbrain.harness.clusters.attached.data_folders import add_data_risk, find_host_named_folder
+from splitbrain.harness.clusters.attached.shared_data import Server, find_shared_data
 from splitbrain.harness.clusters.detection import (
     DetectedSystem,
     adopt_instance_options,
@@ -57,6 +58,7 @@ from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Node, Site, Target, get_declared_options
 from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.shared_data import SharedData
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.target_loading import load_target_class, read_target_options
 from splitbrain.harness.core.util import clock
@@ -100,6 +102,8 @@ class NodeRow(msgspec.Struct):
     serves: bool = True
     stores_nothing: bool = False
     names_data_by_host: bool = False
+    host_named_folder: str = ""
+    data_paths: Mapping[str, str] = {}
 
 
 class Preview(msgspec.Struct, frozen=True):
@@ -139,10 +143,11 @@ class SystemReport(msgspec.Struct):
     controller  the container of `Survey.controller`
     without_replica  the containers of `Survey.without_replica`
     coordination  that of the `Survey`, with the names of containers
+    shared_data  its servers that keep their data in the same place as another
     decision    filled in by `look`
 
-    `reaches`, `hidden`, `risk`, `fails_over`, `may_be_starting`, `has_default_persistence`, `replicas`, `free_connections` and
-    `connections_per_client` are those of the `Survey`.
+    `reaches`, `hidden`, `risk`, `fails_over`, `may_be_starting`, `has_default_persistence`, `replicas`, `stored_hosts`,
+    `free_connections` and `connections_per_client` are those of the `Survey`.
     """
 
     target: str
@@ -192,6 +197,8 @@ class SystemReport(msgspec.Struct):
     stores_nothing: str = ""
     replicas: int = 0
     without_replica: tuple[str, ...] = ()
+    stored_hosts: tuple[str, ...] = ()
+    shared_data: list[SharedData] = []
 
     @property
     def title(self) -> str:
@@ -322,6 +329,7 @@ async def inspect_ready_system(name: str, target: Target, cluster: Cluster, copy
     helping = {node: detected.instances[node] for helper in detected.helpers for node in helper.instances}
     system = DetectedSystem(name, helping | instances, detected.helpers)
     report = await _inspect_system(_ReadySystem(cluster.nodes, seen, target, site), system, {}, copy is not None)
+    _note_shared_data([report], seen)
     _judge(report, seen, copy)
     return report
 
@@ -359,6 +367,7 @@ async def _inspect_systems(
     inspect = partial(_inspect_system, environment, options=options, is_copy=copy is not None)
     inspected = [pair for system in systems for pair in await inspect_separately(system, environment.seen, inspect)]
     reports = [report for _, report in inspected]
+    _note_shared_data(reports, environment.seen)
     for system, each in inspected:
         _judge(each, environment.seen, copy)
         each.started = max(environment.seen[node].started for node in system.instances)
@@ -451,12 +460,25 @@ def _apply_helper(report: SystemReport, helper: SystemReport) -> None:
         report.wrong, report.way_out = f"{BROKEN_PREFIX}it needs {helper.system} for failovers, and {problem}", REPAIR_HINT
 
 
+def _note_shared_data(reports: Sequence[SystemReport], seen: Mapping[str, Container]) -> None:
+    """Compare the places that the servers have named, also those of different systems."""
+    servers_by_report = [
+        [Server(seen[row.node], report.target, row.data_folders, row.data_paths, row.serves) for row in report.nodes] for report in reports
+    ]
+    found = find_shared_data([server for servers in servers_by_report for server in servers])
+    for report, servers in zip(reports, servers_by_report, strict=True):
+        report.shared_data = [shared for shared in found if any(server.name in shared.folders for server in servers)]
+        report.warnings += [f"{shared.describe()}. {shared.advise()}" for shared in report.shared_data if shared.is_in_effect]
+
+
 def _locate_data(report: SystemReport, seen: Mapping[str, Container]) -> list[Container]:
     """Complete the nodes' data folders. Return their containers, each with what a restart would do to that data."""
     containers = [add_data_risk(seen[row.node], row.data_folders) for row in report.nodes]
     for row in report.nodes:
-        row.data_folders = row.data_folders or seen[row.node].data_folders
-        row.names_data_by_host = seen[row.node].names_data_by_host
+        container = seen[row.node]
+        row.data_folders = row.data_folders or container.data_folders
+        row.names_data_by_host = container.names_data_by_host or container.generated_host_name in report.stored_hosts
+        row.host_named_folder = find_host_named_folder(container)
     return containers
 
 
@@ -483,7 +505,8 @@ def _apply_survey(report: SystemReport, survey: Survey) -> None:
         row.role = survey.roles.get(row.node, row.role)
         row.stores_nothing = row.node in survey.without_data
         row.version = survey.versions.get(row.node, row.version)
-        row.data_folders = tuple(survey.data_folders.get(row.node, ()))
+        row.data_folders, row.data_paths = tuple(survey.data_folders.get(row.node, ())), survey.data_paths.get(row.node, {})
+    report.stored_hosts = tuple(filter(None, survey.stored_hosts))
     report.manager, report.absent_members = survey.manager, list(survey.absent_members)
     report.controller = next((row.name for row in report.nodes if row.node == survey.controller), "")
     report.without_replica = tuple(row.name for row in report.nodes if row.node in survey.without_replica)

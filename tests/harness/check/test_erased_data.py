@@ -6,10 +6,12 @@ import msgspec
 import pytest
 import yaml
 
-from splitbrain.harness.check.remedies.volumes import list_volume_fixes
+from splitbrain.harness.check.remedies.volumes import add_volume_fixes, list_volume_fixes
 from splitbrain.harness.clusters.docker.copies.backings import add_borrowed, list_backings
 from splitbrain.harness.core.erasure import read_erasure
 from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, Backing, ProjectStorage, ServiceStorage
+from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.store.results import Results
 from testkit.harness.copies import write_compose
 from tests.harness.run.overrides.made_up_parts import go_without_compose, make_part, write
 
@@ -83,6 +85,36 @@ def test_the_innermost_mount_keeps_the_data(mounts):
 def test_no_override_is_written_where_a_volume_would_do_harm(storage):
     (fix,) = list_volume_fixes(*take_down(db=storage))
     assert fix.change.obstacle
+
+
+@pytest.mark.parametrize(
+    ("facts", "point", "is_written"),
+    [
+        ({}, DATA, True),
+        ({"user": "app"}, DATA, False),
+        ({"user": "app", "empty_points": ["/var/lib/db"]}, "/var/lib/db", True),
+    ],
+)
+def test_no_advised_volume_hides_the_files_of_later_images(facts, point, is_written):
+    (fix,) = list_volume_fixes(*take_down(db=describe({"/var/lib/db": Backing.LAYER}, **facts)))
+    assert (fix.change.settings, not fix.change.obstacle) == ((point,), is_written)
+
+
+@pytest.mark.parametrize(
+    ("folders", "outcome"),
+    [
+        ({"db": f"{DATA}/rabbit@HOSTNAME"}, {"broken": ["lost-write"], "at_end": [AtEnd("messages", on_no_node=7)]}),
+        ({}, {"broken": ["not-recovered"]}),
+    ],
+)
+def test_a_new_host_name_explains_the_failure_although_the_volume_is_kept(folders, outcome):
+    _, events = take_down(db=describe({DATA: NAMED}))
+    events.append({"event": "subject", "named_by_host": ["db"], "host_named_folders": folders})
+    results = Results(schema=1, path="", valid=False, **outcome)
+    add_volume_fixes(events, results)
+    (fix,) = results.fixes
+    assert "hostname:" in fix.action
+    assert read_erasure(events).is_total is bool(folders)
 
 
 @pytest.mark.parametrize(

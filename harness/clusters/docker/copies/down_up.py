@@ -19,10 +19,11 @@ from splitbrain.harness.clusters.attached.restart_risks import DATA_PATH
 from splitbrain.harness.clusters.docker.anonymous_volumes import claim_volumes
 from splitbrain.harness.clusters.docker.attach import ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.copies.blueprint import Model
+from splitbrain.harness.clusters.docker.copies.image_files import has_image_files
 from splitbrain.harness.clusters.docker.copies.networks import count_replicas
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.starting import POLL_INTERVAL_S, start_services
-from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.helper import remove_container
 from splitbrain.harness.clusters.docker.roster import list_data_mounts
@@ -67,6 +68,7 @@ class CopyProject:
             own = [each for each in containers if _get_service(each) == name]
             storage = services[name] = describe_service(own, self._list_backings(name))
             storage.borrows_mounts = bool(service.get("volumes_from"))
+            storage.empty_points = self._list_empty_points(own[0]["Image"], storage.mounts) if own else []
             storage.data_folders = sorted({folder for node in nodes if node.role == name for folder in seen[node.name].data_folders})
         return ProjectStorage(services)
 
@@ -120,6 +122,11 @@ class CopyProject:
     def _list_backings(self, service: str) -> dict[str, Backing]:
         return {point: Backing(backing) for point, backing in self._copy.disks["backings"][service].items()}
 
+    def _list_empty_points(self, image: str, backings: Mapping[str, Backing]) -> list[str]:
+        labels = run_labels(self._copy.id, self._owner_pid, "once")
+        added = [point for point, backing in backings.items() if backing is Backing.LAYER]
+        return [point for point in added if not has_image_files(self._engine, image, point, labels)]
+
     def _list_discarded_volumes(self, container: Inspection) -> list[str]:
         backings = self._list_backings(_get_service(container))
         volumes = [mount for mount in container["Mounts"] if mount["Type"] == "volume"]
@@ -137,7 +144,10 @@ def describe_service(containers: Sequence[Inspection], backings: Mapping[str, Ba
     points = {mount["Destination"] for container in containers for mount in list_data_mounts(container)}
     data_mounts = sorted(point for point in points if _is_meant_for_data(point, backings.get(point)))
     policies = {container["HostConfig"]["RestartPolicy"]["Name"] for container in containers}
-    return ServiceStorage(dict(backings), data_mounts, containers=len(containers), has_restart_policy=bool(policies - {"", "no"}))
+    storage = ServiceStorage(dict(backings), data_mounts, containers=len(containers), has_restart_policy=bool(policies - {"", "no"}))
+    users = (str(container.get("Config", {}).get("User") or "") for container in containers)
+    storage.user = next((user for user in users if user.partition(":")[0] not in ("", "0", "root")), "")
+    return storage
 
 
 def _is_meant_for_data(point: str, backing: Backing | None) -> bool:

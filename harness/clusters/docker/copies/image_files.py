@@ -55,6 +55,12 @@ def renew_image_files(engine: Engine, volume: AddedVolume, old_image: str, new_i
             engine.api.put_archive(container, posixpath.dirname(volume.point), archive)
 
 
+def has_image_files(engine: Engine, image: str, folder: str, labels: Mapping[str, str]) -> bool:
+    """Return whether an image has files below a folder, apart from hidden ones such as a new user's .profile."""
+    with _read_folder(engine, image, folder, labels) as archive:
+        return any(not member.isdir() and not posixpath.basename(member.name).startswith(".") for member in archive)
+
+
 def write_difference(old: tarfile.TarFile, new: tarfile.TarFile, volume: AddedVolume, archive: IO[bytes]) -> list[str]:
     """Write the new and changed files as a tar archive, and return the paths of those that the new image has dropped."""
     before, after = _list_renewable(old, volume), _list_renewable(new, volume)

@@ -10,7 +10,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from splitbrain import Consequence, Container
-from splitbrain.harness.clusters.attached.data_folders import add_data_risk, derive_data_folders
+from splitbrain.harness.clusters.attached.data_folders import add_data_risk, derive_data_folders, find_host_named_folder
 from splitbrain.harness.clusters.docker import storage
 from splitbrain.harness.clusters.docker.health_watchers import find_health_watchers
 from splitbrain.harness.clusters.docker.storage import NOTHING_PROBED, add_storage
@@ -76,12 +76,26 @@ def test_the_mount_table_decides_whether_a_restart_keeps_the_data(answered, open
         ("0a1b2c3d4e5f", "/var/lib/mysql/0a1b2c3d4e5f-relay-bin.000002", True),
         ("0a1b2c3d4e5f", "/var/lib/mysql/0a1b2c3d4e5f.err", False),
         ("0a1b2c3d4e5f", "/var/lib/mysql/binlog.000002", False),
+        ("5f4e3d2c1b0a", "/var/lib/rabbitmq/mnesia/rabbit@5f4e3d2c1b0a/msg_stores/0.rdq", False),  # the owner has set it
         ("jobs", "/var/lib/rabbitmq/mnesia/rabbit@jobs/msg_stores/0.rdq", False),
     ],
 )
 def test_data_that_is_named_after_a_generated_host_name_is_noticed(host_name, opened, is_named):
     probed = {**NOTHING_PROBED, "mountinfo": MOUNTINFO, "opened": [opened]}
-    assert add_storage(None, Container(name="db"), {"Config": {"Hostname": host_name}}, probed).names_data_by_host is is_named
+    inspection = {"Id": "0a1b2c3d4e5f6789", "Config": {"Hostname": host_name}}
+    assert add_storage(None, Container(name="db"), inspection, probed).names_data_by_host is is_named
+
+
+@pytest.mark.parametrize(
+    ("files", "folder"),
+    [
+        (["/mnesia/rabbit@0a1b/queues/0.rdq", "/mnesia/rabbit@0a1b/quorum/rabbit@0a1b/1.wal"], "/mnesia/rabbit@HOSTNAME"),
+        (["/mysql/0a1b-relay-bin.000002"], ""),
+        (["/data/0a1b/spool", "/data/main.db"], ""),
+    ],
+)
+def test_a_folder_is_left_behind_only_if_it_has_the_name_and_all_data(files, folder):
+    assert find_host_named_folder(Container(name="db", generated_host_name="0a1b", open_data_files=tuple(files))) == folder
 
 
 def test_a_volume_in_memory_is_at_risk_if_nothing_could_be_observed():
