@@ -17,9 +17,9 @@ from splitbrain.targets.logins import offer_logins
 from splitbrain.targets.zookeeper.detect import detect_zookeeper
 
 BROKER, CONTROLLER, COMBINED, ZOOKEEPER = "broker", "controller", "broker and controller", "ZooKeeper"
-UNCLEAN_ELECTION = "unclean.leader.election.enable"
+UNCLEAN_ELECTION, DEFAULT_FACTOR = "unclean.leader.election.enable", "default.replication.factor"
 # A controller answers no client, and a broker does not tell its super users, so these are taken from the file.
-KEPT_SETTINGS = (UNCLEAN_ELECTION, "broker.session.timeout.ms", "log.dir", "log.dirs", "metadata.log.dir", "super.users")
+KEPT_SETTINGS = (UNCLEAN_ELECTION, DEFAULT_FACTOR, "broker.session.timeout.ms", "log.dir", "log.dirs", "metadata.log.dir", "super.users")
 OBSTACLE, SASL_LISTENER = "obstacle", "sasl-listener"  # further keys of `Instance.settings`
 START_SCRIPTS = frozenset({"/etc/kafka/docker/run", "/opt/bitnami/scripts/kafka/run.sh"})
 CONFLUENT_SCRIPT = "/etc/confluent/docker/run"  # all of Confluent's images have it

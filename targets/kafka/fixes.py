@@ -8,10 +8,10 @@ from msgspec.structs import replace
 
 from splitbrain.harness.core.fixes import Change, Risk
 from splitbrain.harness.core.protocols.target import Site
-from splitbrain.targets.kafka.detect import UNCLEAN_ELECTION, get_setting
+from splitbrain.targets.kafka.detect import DEFAULT_FACTOR, UNCLEAN_ELECTION, get_setting
 from splitbrain.targets.kafka.options import USUAL_REPLICAS
 from splitbrain.targets.kafka.properties import Properties
-from splitbrain.targets.kafka.replication import DEFAULT_FACTOR, FLUSH, INTERNAL_TOPICS, Broker, get_lowest_factor, get_min_in_sync
+from splitbrain.targets.kafka.replication import FLUSH, INTERNAL_TOPICS, Broker, get_lowest_factor, get_min_in_sync
 from splitbrain.targets.kafka.topology import list_voters
 
 OVERRIDDEN = "A value that kafka-configs.sh has set for a topic or for the cluster still takes precedence"

@@ -12,13 +12,13 @@ from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.kafka.admin import Metadata, read_own_topic_configs, read_topic_configs
 from splitbrain.targets.kafka.connection import connect
-from splitbrain.targets.kafka.detect import UNCLEAN_ELECTION
+from splitbrain.targets.kafka.detect import CONTROLLER, DEFAULT_FACTOR, UNCLEAN_ELECTION, get_role, get_setting
 from splitbrain.targets.kafka.errors import BrokerError
 from splitbrain.targets.kafka.options import USUAL_REPLICAS
 from splitbrain.targets.kafka.properties import Properties
 
 RUN_TOPIC = re.compile(r"[0-9a-f]{6}-(log\d+|set|probe)")
-DEFAULT_FACTOR, MIN_IN_SYNC, FLUSH = "default.replication.factor", "min.insync.replicas", "flush.messages"
+MIN_IN_SYNC, FLUSH = "min.insync.replicas", "flush.messages"
 
 
 class InternalTopic(NamedTuple):
@@ -58,7 +58,7 @@ class Replication(NamedTuple):
 
 
 async def choose_replication(brokers: Sequence[Broker], wanted: int | str) -> Replication:
-    """Return the replication that the option `replicas` asks for. With "", that of the weakest topic, or else the brokers' default."""
+    """Return the replication that the option `replicas` asks for. With "", that of the weakest topic, or else the lowest default."""
     if wanted:
         return Replication(min(int(wanted), len(brokers)))
     counts = _count_application_replicas(brokers[0].metadata)
@@ -90,8 +90,32 @@ def get_min_in_sync(topic_configs: Properties) -> int:
 
 
 def get_lowest_factor(brokers: Sequence[Broker], setting: str) -> int:
-    """Return the fewest replicas that a broker gives new topics by this setting. Any broker may be the one that creates them."""
-    return min(int(broker.configs.get(setting, USUAL_REPLICAS)) for broker in brokers)
+    """Return the fewest replicas that new topics get by this setting. Any broker may be the one that creates them, or a controller."""
+    of_controllers = _list_controller_defaults(brokers) if setting == DEFAULT_FACTOR else []
+    return min([*_list_broker_factors(brokers, setting), *of_controllers])
+
+
+def _list_broker_factors(brokers: Sequence[Broker], setting: str) -> list[int]:
+    return [int(broker.configs.get(setting, USUAL_REPLICAS)) for broker in brokers]
+
+
+def _list_controller_defaults(brokers: Sequence[Broker]) -> list[int]:
+    """Return the default factor of each dedicated controller. It applies to a topic that a client creates without naming one.
+
+    https://github.com/apache/kafka/pull/21550
+    """
+    values = [get_setting(node, DEFAULT_FACTOR) for node in brokers[0].access.site.nodes if get_role(node) == CONTROLLER]
+    return [int(value) if value.isdecimal() else 1 for value in values]
+
+
+def _compare_defaults(brokers: Sequence[Broker]) -> Iterator[str]:
+    of_brokers = min(_list_broker_factors(brokers, DEFAULT_FACTOR))
+    of_controllers = min(_list_controller_defaults(brokers), default=of_brokers)
+    if of_brokers != of_controllers:
+        yield (
+            f"{DEFAULT_FACTOR} is {of_brokers} on the brokers, but {of_controllers} on the controllers, whose value applies "
+            "to the topics that an admin client or Kafka Streams creates without a factor"
+        )
 
 
 def count_replicas(metadata: Metadata) -> dict[str, int]:
@@ -116,6 +140,7 @@ def list_replication_gaps(brokers: Sequence[Broker], replication: Replication) -
     if (default := get_lowest_factor(brokers, DEFAULT_FACTOR)) < replication.replicas:
         replicas = format_count(default, "replica")
         yield f"new topics get {replicas} by default ({DEFAULT_FACTOR}), but the run's topics have {replication.replicas}"
+    yield from _compare_defaults(brokers)
     yield from _compare_topics(_count_application_replicas(metadata), replication)
     counts = count_replicas(metadata)
     for topic in INTERNAL_TOPICS:

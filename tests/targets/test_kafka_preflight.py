@@ -16,7 +16,7 @@ from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.kafka import Kafka, fixes, preflight, replication, run_objects, run_topics, topology
 from splitbrain.targets.kafka.admin import Metadata, Partition, Quorum, Topic
-from splitbrain.targets.kafka.detect import BROKER, COMBINED, CONTROLLER, OBSTACLE, SASL_LISTENER, UNCLEAN_ELECTION
+from splitbrain.targets.kafka.detect import BROKER, COMBINED, CONTROLLER, DEFAULT_FACTOR, OBSTACLE, SASL_LISTENER, UNCLEAN_ELECTION
 
 
 class Cluster:
@@ -228,6 +228,17 @@ async def test_no_override_asks_for_more_replicas_than_there_are_brokers(cluster
     cluster.follow_project(1, min_in_sync=1)
     _, server_risks, client_risks = await cluster.set_up()
     assert ([bool(risk.change.obstacle) for risk in server_risks], client_risks) == (obstacles, [])
+
+
+@pytest.mark.parametrize(("of_brokers", "of_controller", "replicas"), [(3, "", 1), (1, "3", 1), (3, "2", 2), (3, "3", 3)])
+async def test_without_topics_the_lowest_default_of_brokers_and_controllers_counts(cluster, of_brokers, of_controller, replicas):
+    cluster.set_roles(BROKER, BROKER, BROKER, CONTROLLER, **{DEFAULT_FACTOR: of_controller})
+    cluster.active = 4
+    cluster.follow_project(of_brokers, min_in_sync=1)
+    holders, risks, _ = await cluster.set_up()
+    assert len(holders) == replicas
+    assert any("controllers" in caveat for caveat in cluster.target.list_caveats()) is (replicas < 3)
+    assert any(f"{DEFAULT_FACTOR}=3" in risk.change.settings for risk in risks) is (replicas < 3)
 
 
 async def test_a_given_number_of_replicas_holds_and_weaker_topics_are_named(cluster):
