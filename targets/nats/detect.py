@@ -19,6 +19,7 @@ from splitbrain.targets.nats.topology import PORT
 
 PROGRAM = "nats-server"
 MONITOR_PORT = 8222
+SEVERAL_ACCOUNTS = "several-accounts"  # a key of `Instance.settings`, if more than one account may have streams
 COMMENT = re.compile(r"(?:^|\s)(?:#|//).*")
 SYNC_INTERVAL = re.compile(r"""\bsync(?:_interval)?["'\s:=]+([$\w]+)""", re.IGNORECASE)
 USER_VARS = ("NATS_USER", "NATS_USERNAME", "NATS_CLIENT_USER")
@@ -40,7 +41,26 @@ def detect_nats(container: Container) -> Instance | None:
     monitor = find_option_value(words, "-m", "--http_port", "-http_port") or str(MONITOR_PORT)
     if monitor in map(str, container.ports):
         ports["monitor"] = int(monitor)
-    return offer_logins(Instance("NATS", ports=ports, syncs=_read_syncing(container, argv)), _list_logins(container, argv, words))
+    settings = {SEVERAL_ACCOUNTS: "yes"} if _may_have_several_accounts(container, argv) else {}
+    server = Instance("NATS", ports=ports, syncs=_read_syncing(container, argv), settings=settings)
+    return offer_logins(server, _list_logins(container, argv, words))
+
+
+def _may_have_several_accounts(container: Container, argv: tuple[str, ...]) -> bool:
+    """Return False if the whole configuration was read, and gives JetStream to at most one account."""
+    _, path = find_main_config([argv])
+    if not path:
+        return False
+    asked: list[str] = []
+
+    def read(name: str) -> str | None:
+        asked.append(name)
+        return container.files.get(name)
+
+    config = _lower_keys(read_nats_config(path, container.env, read))
+    if not config or not container.files.keys() >= set(asked) or "operator" in config:  # an operator's accounts are in no such file
+        return True
+    return sum("jetstream" in _lower_keys(account) for account in _lower_keys(config.get("accounts")).values()) > 1
 
 
 def _list_logins(container: Container, argv: tuple[str, ...], words: Sequence[str]) -> list[OfferedLogin]:

@@ -26,6 +26,7 @@ from splitbrain.targets.http_get import get_json_object
 from splitbrain.targets.membership import list_absent_members
 from splitbrain.targets.nats import streams
 from splitbrain.targets.nats.connection import NatsConnection, Refused
+from splitbrain.targets.nats.other_accounts import explain_restart_loss
 from splitbrain.targets.nats.reach import add_reach
 from splitbrain.targets.nats.topology import PORT, connect, read_server_info
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer, format_logs_command, login_hint
@@ -33,8 +34,8 @@ from splitbrain.targets.tls import CERTIFICATE_HINT, diagnose_tls, get_tls_hint,
 
 QUERY_TIMEOUT_S = 3.0
 MIB = 1 << 20
-# A run is refused if less is free than the smaller of the first two, and gets a warning below the third.
-RESERVE_SHARE, MAX_RESERVE, WARN_BELOW_BYTES = 0.25, 32 * MIB, 256 * MIB
+# A run is refused if less is free than the smaller of the first two, and needs consent below the third.
+RESERVE_SHARE, MAX_RESERVE, ASK_BELOW_BYTES = 0.25, 32 * MIB, 256 * MIB
 CAS_FIXED_IN = (2, 9, 21)
 STREAM_NAME_MISMATCH = 10056  # the error code for a create request whose name differs from its subject's; nothing is created
 PAYLOAD_NOT_EMPTY = 10038  # that for a delete request with a payload; nothing is deleted
@@ -65,6 +66,9 @@ async def inspect_nats(site: Site, options: Mapping[str, Any]) -> Survey:
         )
     non_empty = [each for each in user_streams if each["state"]["messages"]]
     destructive = _find_destructive_faults(user_streams)
+    for node in nodes:
+        if server_infos[node.name].get("jetstream") and (loss := await explain_restart_loss(site, node)):
+            destructive.setdefault(Consequence.ENDS_PROCESS, loss)
     report = Survey(
         roles={name: "server" if each.get("jetstream") else "server without JetStream" for name, each in server_infos.items()},
         without_data=tuple(name for name, each in server_infos.items() if not each.get("jetstream")),
@@ -161,7 +165,7 @@ def _add_limits(report: Survey, account: Mapping[str, Any], replicas: int) -> Su
     free = quota - tier.get("storage", 0)
     if quota == 0:
         return report._replace(unsafe="the account may not store streams in files (max_file), as a run does", way_out=hint)
-    if quota < 0 or free >= WARN_BELOW_BYTES:
+    if quota < 0 or free >= ASK_BELOW_BYTES:
         return report
     message = (
         f"the account has {max(free, 0) / MIB:.1f} of {quota / MIB:.1f} MiB left (max_file): if a run's messages use it up, other "
@@ -169,7 +173,7 @@ def _add_limits(report: Survey, account: Mapping[str, Any], replicas: int) -> Su
     )
     if free < min(RESERVE_SHARE * quota, MAX_RESERVE):
         return report._replace(unsafe=message, way_out=hint)
-    return report._replace(warnings=(*report.warnings, message))
+    return report._replace(risk="; ".join(filter(None, [report.risk, message])))
 
 
 def _skip_info_line(connection: socket.socket) -> None:

@@ -123,7 +123,7 @@ async def test_nats_account_limits_are_reported(tmp_path):
     (tmp_path / "nats.conf").write_text(json.dumps({"jetstream": {"store_dir": str(tmp_path)}, "accounts": accounts}))
     common = [str(Path(sys.executable).with_name("nats-server")), "-c", str(tmp_path / "nats.conf"), "-a", "127.0.0.1"]
     async with real_server(lambda port: [*common, "-p", str(port)]) as site:
-        assert "64.0 of 64.0 MiB left" in (await make_target("nats", user="roomy", password="pw").preflight(site))[0]
+        assert "64.0 of 64.0 MiB left" in (await make_target("nats", user="roomy", password="pw").survey(site)).risk
         with pytest.raises(UsageError, match="requires max_bytes"):
             await make_target("nats", user="strict", password="pw").preflight(site)
         assert "-o user=NAME" in (await get_refusal("nats", site, user="none", password="pw")).way_out
