@@ -15,11 +15,13 @@ from splitbrain.targets.mongodb.connection import PORT
 from splitbrain.targets.mongodb.topology import CONFIG_ROLE, ROUTER_ROLE
 
 CONFIG_SERVER_SETTING = re.compile(r"^[^#\n]*clusterRole\W+configsvr", re.MULTILINE)
+ACCOUNT_FIELDS = ("USERNAME", "PASSWORD", "DATABASE")
 ROOT_LOGINS = (  # the variable with the user, its default, and the variable with the password
     ("MONGO_INITDB_ROOT_USERNAME", "", "MONGO_INITDB_ROOT_PASSWORD"),
     ("MONGODB_INITDB_ROOT_USERNAME", "", "MONGODB_INITDB_ROOT_PASSWORD"),
     ("MONGODB_ROOT_USER", "root", "MONGODB_ROOT_PASSWORD"),
     ("MONGODB_INITIAL_PRIMARY_ROOT_USER", "root", "MONGODB_INITIAL_PRIMARY_ROOT_PASSWORD"),
+    ("MONGODB_PRIMARY_ROOT_USER", "root", "MONGODB_PRIMARY_ROOT_PASSWORD"),
 )
 
 
@@ -51,14 +53,20 @@ def _find_role(container: Container, argv: tuple[str, ...]) -> str:
 
 
 def _list_logins(env: Mapping[str, str]) -> list[OfferedLogin]:
-    """Return the logins of the root user, and that of Bitnami's application user, which may use one database."""
+    """Return the logins of the root user, and those of Bitnami's application users, each of which may use one database."""
     logins = []
     for user_variable, default_user, password_variable in ROOT_LOGINS:
         if (user := env.get(user_variable) or default_user) and env.get(password_variable):
             logins.append(OfferedLogin({"user": user, "password": env[password_variable]}))
-    user, password, database = (env.get(f"MONGODB_{name}", "") for name in ("USERNAME", "PASSWORD", "DATABASE"))
-    if user and password and database:
-        logins.append(
-            OfferedLogin({"user": user, "password": password, "database": database, "auth_database": database}, LoginRank.POSSIBLE)
-        )
+    single = [env.get(f"MONGODB_{name}", "") for name in ACCOUNT_FIELDS]
+    extra = [_split_fields(env.get(f"MONGODB_EXTRA_{name}S", "")) for name in ACCOUNT_FIELDS]
+    for user, password, database in (single, *zip(*extra, strict=False)):
+        if user and password and database:
+            options = {"user": user, "password": password, "database": database, "auth_database": database}
+            logins.append(OfferedLogin(options, LoginRank.POSSIBLE))
     return [*logins, NO_LOGIN]  # a command that bypasses the entry point creates no user
+
+
+def _split_fields(text: str) -> list[str]:
+    """Split a list as Bitnami's libmongodb.sh does: at commas if it has any, and otherwise at semicolons."""
+    return text.split("," if "," in text else ";")

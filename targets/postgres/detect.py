@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from splitbrain.harness.clusters.attached.facts import is_bitnami
 from splitbrain.harness.core.protocols.containers import Container, Instance, LoginRank, OfferedLogin
 from splitbrain.targets.database import first_env
 from splitbrain.targets.logins import list_loose_passwords, offer_logins
@@ -27,6 +28,10 @@ PASSWORD_VARS = ("POSTGRES_PASSWORD", "POSTGRESQL_PASSWORD")
 SUPERUSER_PASSWORD_VARS = ("POSTGRESQL_POSTGRES_PASSWORD", "POSTGRES_POSTGRES_PASSWORD", "POSTGRESQL_ADMIN_PASSWORD")
 DEFAULT_USER = "postgres"
 DATABASE_VARS = ("POSTGRES_DB", "POSTGRESQL_DATABASE", "PGDATABASE")
+# Bitnami's postgresql-env.sh takes more names, and prefers its own.
+BITNAMI_USER_VARS = ("POSTGRESQL_USERNAME", "POSTGRES_USERNAME", "POSTGRES_USER", "POSTGRESQL_USER")
+BITNAMI_PASSWORD_VARS = ("POSTGRESQL_PASSWORD", "POSTGRES_PASSWORD")
+BITNAMI_DATABASE_VARS = ("POSTGRESQL_DATABASE", "POSTGRES_DATABASE", "POSTGRES_DB", "PGDATABASE")
 
 
 def detect_postgres(container: Container) -> Instance | None:
@@ -41,7 +46,7 @@ def detect_postgres(container: Container) -> Instance | None:
     flags = dict(parse_settings([*container.words(), *argv]))
     default_port = 5432 if 5432 in container.ports else (*container.ports, 5432)[0]
     port = next((text for text in (flags.get("port", ""), container.env.get("PGPORT", "")) if text.isdigit()), default_port)
-    options = {"database": first_env(container.env, DATABASE_VARS)}
+    options = {"database": first_env(container.env, BITNAMI_DATABASE_VARS if is_bitnami(container.env) else DATABASE_VARS)}
     manager = find_failover_manager(container, {**{name: name for name in FAILOVER_MANAGERS}, **OPERATOR_PATHS})
     if auto_failover.is_monitor(container):
         return Instance("PostgreSQL", auto_failover.MONITOR_ROLE, serves=False, ports={"client": int(port)})
@@ -62,7 +67,8 @@ def detect_postgres(container: Container) -> Instance | None:
 def _list_logins(container: Container, of_manager: Mapping[str, str]) -> Iterator[OfferedLogin]:
     """Yield the logins that the container offers. `of_manager` has what the settings of its failover manager say."""
     env = container.env
-    user, password = first_env(env, USER_VARS), first_env(env, PASSWORD_VARS)
+    user = first_env(env, BITNAMI_USER_VARS if is_bitnami(env) else USER_VARS)
+    password = first_env(env, BITNAMI_PASSWORD_VARS if is_bitnami(env) else PASSWORD_VARS)
     # These two are for clients in the container. In a standby's, they are often those of the replication user.
     client_user, client_password = env.get("PGUSER", ""), env.get("PGPASSWORD", "")
 

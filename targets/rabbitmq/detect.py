@@ -7,7 +7,9 @@ definitions that it imports.
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 
+from splitbrain.harness.clusters.attached.facts import is_bitnami
 from splitbrain.harness.clusters.attached.rabbitmq_config import is_rabbitmq_node, read_rabbitmq_config
 from splitbrain.harness.core.protocols.containers import Container, Instance, LoginRank, OfferedLogin
 from splitbrain.targets.database import first_env
@@ -20,6 +22,7 @@ PORT_VARS = ("RABBITMQ_NODE_PORT", "RABBITMQ_NODE_PORT_NUMBER")
 USER_VARS = ("RABBITMQ_DEFAULT_USER", "RABBITMQ_USERNAME")
 PASSWORD_VARS = ("RABBITMQ_DEFAULT_PASS", "RABBITMQ_PASSWORD")
 VHOST_VARS = ("RABBITMQ_DEFAULT_VHOST", "RABBITMQ_VHOST")
+BITNAMI_DEFAULTS = {"user": "user", "password": "bitnami", "vhost": ""}  # from its rabbitmq-env.sh
 
 
 def detect_rabbitmq(container: Container) -> Instance | None:
@@ -37,18 +40,23 @@ def detect_rabbitmq(container: Container) -> Instance | None:
 def _list_logins(container: Container) -> list[OfferedLogin]:
     settings, definitions = read_rabbitmq_config(container, container.files.get)
     in_file = {option: settings.get(f"default_{name}", "") for option, name in (("user", "user"), ("password", "pass"), ("vhost", "vhost"))}
-    in_variables = {
-        "user": first_env(container.env, USER_VARS),
-        "password": first_env(container.env, PASSWORD_VARS),
-        "vhost": first_env(container.env, VHOST_VARS),
-    }
+    in_variables = _read_login_variables(container.env)
     combined = {option: in_variables[option] or in_file[option] for option in in_file}  # each variable overrides its own setting
+    if is_bitnami(container.env):
+        combined = {option: value or BITNAMI_DEFAULTS[option] for option, value in combined.items()}
     logins = [OfferedLogin(options) for options in (combined, in_file) if options["user"] or options["password"]]
     logins += _list_defined_users(definitions)
     logins += [OfferedLogin({**combined, "password": password}, LoginRank.LAST_RESORT) for password in list_loose_passwords(container)]
     if not in_variables["user"] and not in_variables["password"]:  # a volume that is older than the file still has the default user
         logins.append(OfferedLogin(in_variables, LoginRank.POSSIBLE))
     return logins
+
+
+def _read_login_variables(env: Mapping[str, str]) -> dict[str, str]:
+    names = {"user": USER_VARS, "password": PASSWORD_VARS, "vhost": VHOST_VARS}
+    if is_bitnami(env):  # it prefers its own names, which come last
+        return {option: first_env(env, variables[::-1]) for option, variables in names.items()}
+    return {option: first_env(env, variables) for option, variables in names.items()}
 
 
 def _list_defined_users(text: str) -> list[OfferedLogin]:

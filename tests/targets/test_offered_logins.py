@@ -188,6 +188,32 @@ def test_other_systems_offer_each_login_in_their_variables(process, env, logins)
     assert list_logins(describe(process, **env)) == logins
 
 
+@pytest.mark.parametrize(
+    ("process", "env", "login"),
+    [
+        ("postgres", {"POSTGRES_USERNAME": "app", "POSTGRES_PASSWORD": "a", "POSTGRES_DATABASE": "shop"}, ("app", "a", "shop")),
+        ("postgres", {"POSTGRES_USER": "x", "POSTGRESQL_USERNAME": "app", "POSTGRESQL_PASSWORD": "a"}, ("app", "a", "")),
+        ("postgres", {"POSTGRESQL_PASSWORD": "old", "POSTGRESQL_PASSWORD_FILE": "/pw"}, ("", "in-file", "")),
+        (RABBITMQ, {}, ("user", "bitnami", "")),
+        (RABBITMQ, {"RABBITMQ_DEFAULT_PASS": "x", "RABBITMQ_PASSWORD": "a"}, ("user", "a", "")),
+        ("mongod", {"MONGODB_PRIMARY_ROOT_PASSWORD": "r"}, ("root", "r", "")),
+        (
+            "mongod",
+            {"MONGODB_EXTRA_USERNAMES": "app;other", "MONGODB_EXTRA_PASSWORDS": "a;1,b", "MONGODB_EXTRA_DATABASES": "shop,stock"},
+            ("app", "a;1", "shop"),
+        ),
+    ],
+)
+def test_the_first_login_is_the_one_that_bitnamis_scripts_create(process, env, login):
+    options = detect(describe(process, files={"/pw": "in-file\n"}, BITNAMI_APP_NAME="any", **env)).options
+    assert tuple(options.get(name, "") for name in ("user", "password", "database")) == login
+
+
+def test_other_images_ignore_bitnamis_names_and_defaults():
+    assert list_logins(describe("postgres", POSTGRES_USERNAME="app", POSTGRES_PASSWORD="a")) == ["a"]
+    assert list_logins(describe(RABBITMQ)) == []
+
+
 def test_an_account_gets_two_passwords_however_it_is_named_and_a_container_six_logins():
     env = {"POSTGRES_PASSWORD": "1", "PGUSER": "postgres", "PGPASSWORD": "2", "POSTGRESQL_ADMIN_PASSWORD": "3"}
     assert len(list_logins(describe("postgres", files=SECRET, **env))) == 2

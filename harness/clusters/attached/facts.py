@@ -41,12 +41,19 @@ def add_named_files(container: Container, read: ReadFile, working_folder: str = 
     return msgspec.structs.replace(container, files=_read_login_files(container, read, working_folder) | files)
 
 
+def is_bitnami(env: Mapping[str, str]) -> bool:
+    """Return whether a container with these variables has one of Bitnami's images, whose scripts read other variables than the official."""
+    return bool(env.get("BITNAMI_APP_NAME"))
+
+
 def _read_file_variables(read: ReadFile, env: Mapping[str, str]) -> dict[str, str]:
     """Read the variables that are passed as files, as images do for secrets: NAME_FILE is the path of the value of NAME."""
     values = {}
     for name, path in env.items():
-        # Images treat an empty variable as unset.
-        if not name.endswith(FILE_SUFFIX) or not path.startswith("/") or env.get(name.removesuffix(FILE_SUFFIX)):
+        if not name.endswith(FILE_SUFFIX) or not path.startswith("/"):
+            continue
+        # Images treat an empty variable as unset. In Bitnami's, the file overrides one that is set.
+        if env.get(name.removesuffix(FILE_SUFFIX)) and not is_bitnami(env):
             continue
         if (text := read(path, MAX_SECRET_BYTES)) is not None:
             values[name.removesuffix(FILE_SUFFIX)] = text.strip()
