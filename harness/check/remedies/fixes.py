@@ -92,9 +92,9 @@ def list_outage_risks(events: Events) -> list[Fix]:
     return _list_risks(events, ["outage"])
 
 
-def can_spread_crash_loss(events: Events) -> bool:
-    """Return whether the system has several servers, and a setting by which a mere crash of one loses writes."""
-    return len(_list_serving(events)) > 1 and bool(_list_risks(events, ["crash"]))
+def list_spreading_risks(events: Events) -> list[Fix]:
+    """Return the settings by which a mere crash of one server loses writes, if there are other servers that could copy the loss."""
+    return _list_risks(events, ["crash"]) if len(_list_serving(events)) > 1 else []
 
 
 def list_companions(fixes: Sequence[Fix], events: Events) -> list[Fix]:

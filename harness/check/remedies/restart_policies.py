@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Sequence
 
-from splitbrain.harness.check.remedies.fixes import Events, can_spread_crash_loss
+from splitbrain.harness.check.remedies.fixes import Events, list_spreading_risks
 from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.restarts import ANY_EXIT, RESTART_PROGRAM, Host
+from splitbrain.harness.core.util.node_labels import find_nodes_event
 
 MECHANISM = "restart-policy"
 POLICY = "unless-stopped"
@@ -31,9 +32,25 @@ def suggest_policy(host: Host, events: Events, cause: str = "") -> Fix | None:
         return Fix(says, action, MECHANISM, cost=COST, change=Change(obstacle="not all of these containers belong to a Compose project"))
     containers = [host.containers[name] for name in weak]
     settings = tuple(sorted({f"{each.service}={ANY_EXIT if each.is_in_deploy else POLICY}" for each in containers}))
-    caution = QUICK_RESTART_CAUTION if can_spread_crash_loss(events) else ""
+    caution = QUICK_RESTART_CAUTION if list_spreading_risks(events) else ""
     cost = f"{COST}; and unless its writes are durable, a crash can then erase the replicas' data too" if caution else COST
     return Fix(says, _describe_action(host, weak), MECHANISM, cost=cost, change=Change(RESTART_PROGRAM, settings, caution))
+
+
+def explain_unsafe_policy(change: Change, runs: Iterable[Events], written: Collection[str]) -> str:
+    """Return why an override that makes the actions `written` may not also set these restart policies, as a clause; "" if it may.
+
+    With a policy, a primary that crashes returns before any failover, and its replicas copy what it has lost.
+    """
+    services = {setting.rpartition("=")[0] for setting in change.settings}
+    for events in runs:
+        is_cache = any(event["event"] == "subject" and event.get("cache") for event in events)
+        roles = find_nodes_event(events).get("roles", {})
+        for risk in list_spreading_risks(events):
+            is_restarted = any(roles.get(node) in services for node in risk.nodes)
+            if is_restarted and not is_cache and risk.action not in written:
+                return f"a crash could then erase the replicas' data too, so first make the writes durable: {risk.says}"
+    return ""
 
 
 def describe_missing_policy(services: Sequence[str]) -> str:
