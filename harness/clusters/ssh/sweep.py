@@ -5,6 +5,9 @@ Instead, everything that a run leaves carries its id: its directory (/var/tmp/sp
 environment of its processes (SPLITBRAIN_RUN=ID). For each id found, the script kills the service, has the fault agent undo the faults, and
 removes the directory. A run whose supervisor or agent is alive is skipped, except with `all`.
 
+A name alone proves nothing. A directory must also hold the agent, which every release copies first. A process must also belong to such a
+directory, since runs on this host's own Docker Engine or local cluster set the same variable.
+
 It needs only the standard library of Python 3.9, once `scripts.py` has packed it.
 
     sweep.py AGENT_ARCHIVE [all]   prints {"removed": [messages], "left": [messages], "living": [run ids]}
@@ -23,7 +26,7 @@ import time
 
 from splitbrain.harness.core.util.procfs import all_pids, read_command, read_environment, read_stat
 
-RUNS_FOLDER, RUN_DIRECTORY_NAME = "/var/tmp", re.compile(r"splitbrain-([a-z0-9]+)")
+RUNS_FOLDER, RUN_ID = "/var/tmp", "[0-9a-f]{6}"
 RUN_ENV_VAR = "SPLITBRAIN_RUN"
 STARTUP_GRACE_S = 60.0  # a newer directory without a supervisor may belong to a run that is starting
 EXIT_TIMEOUT_S = 5.0
@@ -49,24 +52,40 @@ def _runs_of_process(pid: int) -> list[tuple[str, str]]:
     if stat is None or not stat.is_alive:
         return []
     # Agents and supervisors (copied as keeper.py) have the run's directory in their command line.
-    script_matches = [re.fullmatch(rf"{RUNS_FOLDER}/splitbrain-([a-z0-9]+)/(?:agent\.zip|keeper\.py)", word) for word in words]
+    script_matches = [re.fullmatch(rf"{RUNS_FOLDER}/splitbrain-({RUN_ID})/(?:agent\.zip|keeper\.py)", word) for word in words]
     agents = [(match[1], "agents") for match in script_matches if match]
-    return agents or ([(run_id, "services")] if re.fullmatch(r"[a-z0-9]+", run_id) else [])
+    return agents or ([(run_id, "services")] if _is_service_of(run_id, pid) else [])
+
+
+def _is_service_of(run: str, pid: int) -> bool:
+    if not re.fullmatch(RUN_ID, run):
+        return False
+    try:  # its working directory still shows it after the run's directory was removed
+        return has_directory(run) or os.readlink(f"/proc/{pid}/cwd").startswith(f"{RUNS_FOLDER}/splitbrain-{run}/")
+    except OSError:
+        return False
+
+
+def has_directory(run: str) -> bool:
+    """Return True if the directory with this id exists, and a run has made it."""
+    directory = f"{RUNS_FOLDER}/splitbrain-{run}"
+    return not os.path.islink(directory) and os.path.isfile(f"{directory}/agent.zip")
+
+
+def run_nft(*arguments: str) -> subprocess.CompletedProcess[str]:
+    """Run nft. A host without it has no tables, so it fails without output there."""
+    nft = shutil.which("nft", path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin")
+    if nft is None:
+        return subprocess.CompletedProcess(arguments, 127, "", "")
+    return subprocess.run([nft, *arguments], capture_output=True, text=True, timeout=10)
 
 
 def runs_with_leftovers() -> set[str]:
     """Return the ids of the runs that left a directory or an nftables table."""
-    run_ids = {
-        match[1]
-        for name in os.listdir(RUNS_FOLDER)
-        if (match := RUN_DIRECTORY_NAME.fullmatch(name)) and not os.path.islink(f"{RUNS_FOLDER}/{name}")
-    }
-    nft = shutil.which("nft", path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin")
-    if nft is not None:
-        listed = subprocess.run([nft, "list", "tables"], capture_output=True, text=True, timeout=10).stdout
-        # Skip bridge tables: they belong to runs on this host's Docker Engine, whose agents this script does not see.
-        run_ids |= set(re.findall(r"^table (?:inet|netdev) splitbrain_([a-z0-9]+)(?:_[a-z]+)?$", listed, re.MULTILINE))
-    return run_ids
+    named = [match[1] for name in os.listdir(RUNS_FOLDER) if (match := re.fullmatch(f"splitbrain-({RUN_ID})", name))]
+    # Skip bridge tables: they belong to runs on this host's Docker Engine, whose agents this script does not see.
+    table = rf"^table (?:inet|netdev) splitbrain_((?:doctor)?{RUN_ID})(?:_[a-z]+)?$"
+    return {*filter(has_directory, named), *re.findall(table, run_nft("list", "tables").stdout, re.MULTILINE)}
 
 
 def is_starting(run: str) -> bool:
@@ -108,9 +127,12 @@ def sweep(run: str, processes: dict[str, list[int]], archive: str) -> tuple[list
         removed, left = removed + answer["removed"], left + answer["left"]
     except ValueError:
         left.append(f"the fault agent could not check for leftover faults: {result.stderr.strip()[-200:]}")
+    firewall = f"splitbrain_{run}_ports"
+    if run_nft("list", "table", "inet", firewall).returncode == 0:
+        (left if run_nft("delete", "table", "inet", firewall).returncode else removed).append(f"the table {firewall}")
     # The directory goes last, when no process or fault uses it any more.
     directory = f"{RUNS_FOLDER}/splitbrain-{run}"
-    if os.path.isdir(directory) and not os.path.islink(directory):
+    if has_directory(run):
         shutil.rmtree(directory, ignore_errors=True)
         (left if os.path.exists(directory) else removed).append(f"the directory {directory}")
     return removed, left
