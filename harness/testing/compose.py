@@ -1,7 +1,7 @@
 """Manages compose projects that are up and healthy for the length of a test session.
 
-It uses `docker compose`, or `docker-compose` if the plugin is missing. Each project gets a unique name, so that an already running project
-is left alone. This module does its own waiting, because `up --wait` fails when a job exits with 0, and Compose 1 does not have it.
+It uses `docker compose`, or `docker-compose` if the plugin is missing. Each project gets a unique name; `private_projects.py` checks
+that this keeps it apart. This module does its own waiting, because `up --wait` fails when a job exits with 0, and Compose 1 lacks it.
 """
 
 from __future__ import annotations
@@ -46,6 +46,7 @@ class ComposeProjects:
                 "give its path relative to the folder in which pytest runs",
             )
         name = re.sub(r"[^-_a-z0-9]", "", f"{path.parent.name.lower()}-{secrets.token_hex(3)}").lstrip("-_")
+        self._admit(name, path)
         self._up[name] = path
         process = self._compose(name, "up", "--detach", "--build")
         if (
@@ -74,6 +75,9 @@ class ComposeProjects:
                 message,
                 way_out="; ".join(shlex.join([*choose_program(), "-p", name, "-f", files[name], "down", "--volumes"]) for name in errors),
             )
+
+    def _admit(self, name: str, path: Path) -> None:
+        """Do nothing. A subclass may refuse a project here, before it starts."""
 
     def _compose(self, name: str, *words: str) -> subprocess.CompletedProcess[str]:
         path = self._up[name]

@@ -143,9 +143,9 @@ def _bind_to_test(run: Callable[..., Judged], request: pytest.FixtureRequest, fo
 @pytest.fixture(scope="session")
 def splitbrain_compose(pytestconfig: pytest.Config) -> Iterator[Callable[[str | os.PathLike[str]], str]]:
     """splitbrain_compose("compose.yaml") brings a project up and returns its name; it is taken down after the last test."""
-    from splitbrain.harness.testing.compose import ComposeProjects
+    from splitbrain.harness.testing.private_projects import PrivateProjects
 
-    projects = ComposeProjects()
+    projects = PrivateProjects()
 
     def bring_up(file: str | os.PathLike[str]) -> str:
         __tracebackhide__ = True
