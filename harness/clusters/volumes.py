@@ -18,7 +18,7 @@ HINT = "splitbrain doctor"
 
 def make_arguments(
     run_id: str,
-    nodes: Mapping[str, Mapping[str, str]],
+    nodes: Mapping[str, Mapping[str, object]],
     autoclear: bool,
     alone: bool = False,
     needs: Collection[str] = (),

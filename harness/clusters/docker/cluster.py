@@ -130,6 +130,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             if self.spec.needs & EFFECTS_NEEDING_VOLUME:
                 self.volumes = await self._in_thread(self._make_volumes)
                 self._created.devices = dict(self.volumes.get("devices", {}))
+                self._created.links = dict(self.volumes.get("links", {}))
             await traced.open_tracer(self.plane.points, self.spec, self._created)
         callbacks = (self._on_exit, self._on_start, self._on_stop, self._other_runs.on_signal, self._endpoints.follow)
         self._nodes = NodeContainers(engine, self.nodes, self._created, self._service, self.spec.logs, *callbacks)

@@ -50,6 +50,7 @@ class CreatedContainers:
         self._sdk_bind = f"{self._sdk_volume}:{SDK_FOLDER}"
         self._ulimits: list[Ulimit] = []
         self.devices: dict[str, str] = {}  # node -> the loop device of its volume, if the run needs one
+        self.links: dict[str, str] = {}  # node -> the name by which Docker mounts that device
         self.launcher = b""  # the program through which services start, if their system calls are traced
         self.bridge = f"sb-{hashlib.sha256(run_id.encode()).hexdigest()[:10]}"  # names of interfaces have at most 15 characters
 
@@ -118,7 +119,7 @@ class CreatedContainers:
         volume = f"{name}-data"
         labels = run_labels(self._run_id, self._owner_pid, "volume")
         if node.name in self.devices:
-            docker_volumes.create_device_volume(self._engine, volume, self.devices[node.name], labels)
+            docker_volumes.create_device_volume(self._engine, volume, self.links[node.name], labels)
         else:
             api.create_volume(volume, labels=labels)
         endpoint = api.create_endpoint_config(ipv4_address=self.address(node), aliases=[node.name])

@@ -3,6 +3,8 @@
 A simulated power failure needs a separate file system for each node. Only the node's volume changes, not its image. Docker's local volume
 driver mounts the block device and unmounts it after the container exits, so the journal is replayed at the next start. Like containers, the
 devices remain if the harness dies; `splitbrain heal` frees them.
+
+A volume outlives a reboot, after which /dev/loop3 may be anybody's. So it names a link instead, which the reboot erases.
 """
 
 from __future__ import annotations
@@ -40,16 +42,16 @@ def create_disks(
         return {"works": False, "why": "a rootless Engine cannot create loop devices", "mend": "use an Engine that runs as root"}
     name = f"sb-{run_id}-{ROLE_DISKS}"
     engine.api.create_volume(name, labels=run_labels(run_id, owner_pid, ROLE_DISKS))
-    disk_specs = {node: {"image": f"{DISKS_FOLDER}/{volumes.image_name(run_id, node)}", "mount": ""} for node in nodes}
+    disk_specs = {node: {"image": f"{DISKS_FOLDER}/{volumes.image_name(run_id, node)}", "link": True} for node in nodes}
     command = ["python3", "-I", AGENT, *volumes.make_arguments(run_id, disk_specs, autoclear=False, needs=needs, whole=whole)]
     host_config = {**LOOP_DEVICE_ACCESS, "binds": [*LOOP_DEVICE_ACCESS["binds"], f"{name}:{DISKS_FOLDER}"]}
     result = run_once(engine, command, run_labels(run_id, owner_pid, "once"), host_config)
     return volumes.parse_volume_report(result.code, result.out, result.err)
 
 
-def create_device_volume(engine: Engine, name: str, device: str, labels: dict[str, str]) -> None:
-    """Create a volume for this device's file system."""
-    engine.api.create_volume(name, driver="local", driver_opts={"type": "ext4", "device": device, "o": MOUNT_OPTIONS}, labels=labels)
+def create_device_volume(engine: Engine, name: str, link: str, labels: dict[str, str]) -> None:
+    """Create a volume for a file system, given one of the "links" in the report of `create_disks`."""
+    engine.api.create_volume(name, driver="local", driver_opts={"type": "ext4", "device": link, "o": MOUNT_OPTIONS}, labels=labels)
 
 
 def free_disks(engine: Engine, run_id: str) -> tuple[int, list[str]]:

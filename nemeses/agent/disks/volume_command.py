@@ -3,6 +3,7 @@
 A volume lives as long as the run, not as long as a fault, so clusters create and remove volumes with separate commands. PLAN is JSON:
 {"run", "nodes": {node: {"image": path, "mount": path or ""}}, "autoclear", "alone", "noauto_da_alloc"}. "alone" says that nobody else sees
 the mounts of this namespace. With "whole", each file system is large and empty, to stand in for a volume of a user's container.
+A node with "link" also gets a name for its device that a reboot erases (`boot_links.py`).
 """
 
 from __future__ import annotations

@@ -19,8 +19,10 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
+from ..boot_links import create_link, remove_links
 from ..processes.procfs import all_pids, read_command
 from . import loops
+from .mounts import mounts_of
 
 FS = "ext4"
 OPTIONS = "noinit_itable"
@@ -55,8 +57,8 @@ def unavailable_reason() -> tuple[str, str]:
 def create_volumes(plan: dict[str, Any]) -> dict[str, Any]:
     """Create volumes for a run's nodes, as described by `plan` (see `volume_command.py` for its keys).
 
-    Return {"works": True, "devices": {node: path}}, or clean up and return {"works": False, "why", "mend"}. If the plan is "whole", those
-    that were created before a failure are kept, and "why" says why the others are missing.
+    Return {"works": True, "devices": {node: path}, "links": {node: path}}, or clean up and return {"works": False, "why", "mend"}. If the
+    plan is "whole", those that were created before a failure are kept, and "why" says why the others are missing.
     """
     if plan.get("alone"):
         unmount_copies()
@@ -64,6 +66,7 @@ def create_volumes(plan: dict[str, Any]) -> dict[str, Any]:
     if why:
         return {"works": False, "why": why, "mend": hint}
     devices: dict[str, str] = {}
+    links: dict[str, str] = {}
     open_devices: list[int] = []
     try:
         for node, paths in plan["nodes"].items():
@@ -74,16 +77,19 @@ def create_volumes(plan: dict[str, Any]) -> dict[str, Any]:
             if plan.get(NO_AUTO_FLUSH):  # stored in the superblock, so that it also applies when Docker mounts the volume
                 _run_on_image(["tune2fs", "-E", f"mount_opts={NO_AUTO_FLUSH}"], paths["image"])
             try:
-                devices[node], loop = loops.attach(paths["image"], bool(plan["autoclear"]))
+                device, loop = loops.attach(paths["image"], bool(plan["autoclear"]))
                 open_devices.append(loop)
             finally:
                 os.unlink(paths["image"])
+            if paths.get("link"):
+                links[node] = create_link(plan["run"], os.path.basename(device), device)
+            devices[node] = device
             if paths.get("mount"):
                 os.makedirs(paths["mount"], exist_ok=True)
-                mount(devices[node], paths["mount"])
+                mount(device, paths["mount"])
     except OSError as error:
         if plan.get("whole") and devices:
-            return {"works": True, "fs": FS, "devices": devices, "why": error.strerror or str(error)}
+            return {"works": True, "fs": FS, "devices": devices, "links": links, "why": error.strerror or str(error)}
         remove_volumes(plan["run"])
         return {
             "works": False,
@@ -93,7 +99,7 @@ def create_volumes(plan: dict[str, Any]) -> dict[str, Any]:
     finally:
         for loop in open_devices:
             os.close(loop)
-    return {"works": True, "fs": FS, "devices": devices}
+    return {"works": True, "fs": FS, "devices": devices, "links": links}
 
 
 def _format(image: str, size: int) -> None:
@@ -158,9 +164,7 @@ def describe_user(device: str) -> str:
     """Describe the first process whose mount namespace has the device mounted."""
     for pid in sorted(all_pids()):
         with contextlib.suppress(OSError):
-            with open(f"/proc/{pid}/mountinfo") as file:
-                is_mounted = any(f" {device} " in line for line in file)
-            if is_mounted:
+            if any(each.device == _derive_number(device) for each in mounts_of(pid)):
                 return f"process {pid} ({' '.join(read_command(pid)).strip()[:80] or 'of the kernel'})"
     return "somebody"
 
@@ -185,14 +189,19 @@ def has_journal_to_replay(device: str) -> bool:
 
 def mount_points(device: str) -> list[str]:
     """Return the device's mount points in this namespace, newest first."""
-    number = f"{loops.LOOP_MAJOR}:{device[len('/dev/loop') :]}"
+    number = _derive_number(device)
     with open("/proc/self/mountinfo") as file:
         fields = [line.split() for line in file]
     return [each[4].encode().decode("unicode_escape") for each in reversed(fields) if each[2] == number]
 
 
+def _derive_number(device: str) -> str:
+    return f"{loops.LOOP_MAJOR}:{device[len('/dev/loop') :]}"
+
+
 def remove_volumes(run: str) -> tuple[list[str], list[str]]:
     """Unmount and free a run's volumes, if any. Return descriptions of (what was removed, what could not be)."""
+    remove_links(run, "loop*")  # first, since a device that is freed may become another's
     removed, failures = [], []
     for device in list(loops.devices_of(run)):
         try:

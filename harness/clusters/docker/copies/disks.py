@@ -85,7 +85,7 @@ def _put_volumes_on_disks(engine: Engine, blueprint: Blueprint, is_legacy: bool,
     devices = {volumes[int(number)]: device for number, device in report["devices"].items()}
     if len(devices) < len(volumes):
         blueprint.notes.append(f"only {len(devices)} of its {len(volumes)} volumes are on disks that can fail: {report['why']}")
-    _create_volumes(engine, blueprint, devices, is_legacy)
+    _create_volumes(engine, blueprint, {volumes[int(number)]: link for number, link in report["links"].items()}, is_legacy)
     return {"works": True, "owner": blueprint.id, "devices": {volume.name: device for volume, device in devices.items()}}
 
 
@@ -156,10 +156,10 @@ def _can_hand_on(engine: Engine, blueprint: Blueprint, volume: Volume) -> bool:
     return False
 
 
-def _create_volumes(engine: Engine, blueprint: Blueprint, devices: Mapping[Volume, str], is_legacy: bool) -> None:
+def _create_volumes(engine: Engine, blueprint: Blueprint, links: Mapping[Volume, str], is_legacy: bool) -> None:
     """Create the volumes and placeholders. The file never names a device: a volume that is removed must not come back with its data."""
     anonymous: dict[Replica, list[Volume]] = {}
-    for volume, device in devices.items():
+    for volume, link in links.items():
         labels = blueprint.make_labels("volume")
         if volume.replica is not None:
             anonymous.setdefault(volume.replica, []).append(volume)
@@ -167,7 +167,7 @@ def _create_volumes(engine: Engine, blueprint: Blueprint, devices: Mapping[Volum
             blueprint.model["volumes"][volume.key] = {"name": volume.name, "external": True}
         else:
             labels |= {f"{COMPOSE_LABEL}.project": blueprint.project, f"{COMPOSE_LABEL}.volume": volume.key}
-        create_device_volume(engine, volume.name, device, labels)
+        create_device_volume(engine, volume.name, link, labels)
     with ThreadPoolExecutor(THREADS) as pool:
         list(pool.map(partial(_create_placeholder, engine, blueprint, is_legacy), anonymous, anonymous.values()))
 

@@ -52,7 +52,7 @@ class CopyDisks:
             return ""
         if (container_id, volume) not in self._devices:
             options = self._engine.api.inspect_volume(volume).get("Options") or {}
-            self._devices[container_id, volume] = options.get("device", "")
+            self._devices[container_id, volume] = self._copy.disks["devices"][volume] if options.get("device") else ""
         return self._devices[container_id, volume]
 
     def _list_other_users(self, containers: Sequence[Mapping[str, Any]], container_id: str, volume: str) -> list[str]:

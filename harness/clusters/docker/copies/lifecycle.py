@@ -26,7 +26,7 @@ from splitbrain.harness.clusters.docker.copies.change_preparation import Designe
 from splitbrain.harness.clusters.docker.copies.disks import provide_disks, shorten_anonymous_volumes
 from splitbrain.harness.clusters.docker.copies.evidence import register_copy_secrets, store_logs_on_failure
 from splitbrain.harness.clusters.docker.copies.filling import fill_private_copies, survey_engine_host
-from splitbrain.harness.clusters.docker.copies.firewall import install_firewall
+from splitbrain.harness.clusters.docker.copies.firewall import guard_services, install_firewall
 from splitbrain.harness.clusters.docker.copies.host_files import PathFacts
 from splitbrain.harness.clusters.docker.copies.images import ImageSupply, name_default_images
 from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
@@ -103,7 +103,7 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
             supply = ImageSupply(engine, compose, folder, say, blueprint.data_services)
             for form in forms:
                 _provide_images(supply, form, settings)
-            copy = _prepare_copy(engine, blueprint, folder, settings.disks, compose.is_legacy)
+            copy = _prepare_copy(engine, forms, folder, settings.disks, compose.is_legacy)
             if change is not None:
                 copy = prepare_change(engine, copy, blueprint, change, compose.is_legacy)
         if settings.keep:
@@ -184,14 +184,16 @@ def _provide_images(supply: ImageSupply, blueprint: Blueprint, settings: CopySet
     supply.provide(blueprint.model, settings.offline, settings.reuse_images)
 
 
-def _prepare_copy(engine: Engine, blueprint: Blueprint, folder: Path, request: DiskRequest, is_legacy: bool) -> Copy:
-    """Create what must exist before the containers do, and write the copy's Compose file."""
+def _prepare_copy(engine: Engine, forms: Sequence[Blueprint], folder: Path, request: DiskRequest, is_legacy: bool) -> Copy:
+    """Create what must exist before the containers do, and write the copy's Compose file. A second form is that of a pending change."""
+    blueprint = forms[0]
     with ThreadPoolExecutor(1) as pool:  # each step mostly waits for its helper container
         firewall = pool.submit(install_firewall, engine, blueprint.id)
         disks = provide_disks(engine, blueprint, is_legacy, request)
         fill_private_copies(engine, blueprint)
         lower_open_file_limits(engine, blueprint)
-        firewall.result()
+        for form in forms:
+            guard_services(form.model, firewall.result())
     if is_legacy:
         shorten_anonymous_volumes(blueprint.model)
     file = folder / "compose.json"

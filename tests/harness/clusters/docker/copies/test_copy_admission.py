@@ -245,8 +245,9 @@ def start(monkeypatch, tmp_path):
             raise start.error
         return []
 
-    for name in ("Compose", "ensure_images", "check_subnets_are_free", "check_host_is_outside", "install_firewall", "fill_private_copies"):
+    for name in ("Compose", "ensure_images", "check_subnets_are_free", "check_host_is_outside", "fill_private_copies"):
         monkeypatch.setattr(lifecycle, name, MagicMock())
+    monkeypatch.setattr(lifecycle, "install_firewall", lambda *_: "/run/guard:/dev/null:rwm")
     monkeypatch.setattr(lifecycle, "Engine", lambda: engine)
     monkeypatch.setattr(lifecycle, "_design_copy", lambda *_: (start.blueprint, None))
     monkeypatch.setattr(lifecycle, "mark_copy", lambda *_: tmp_path)
@@ -255,6 +256,12 @@ def start(monkeypatch, tmp_path):
     monkeypatch.setattr(lifecycle, "_remove_objects", lambda *_: [])
     start.run = run
     return start
+
+
+def test_no_container_of_a_copy_starts_without_the_firewall(start):
+    copy = start.run({"db": DB, "job": DB | {"network_mode": "none"}})
+    services = json.loads(Path(copy.file).read_text())["services"]
+    assert [service["devices"] for service in services.values()] == [["/run/guard:/dev/null:rwm"]] * 2
 
 
 def test_a_failed_start_names_what_the_copy_lacks(start, tmp_path):

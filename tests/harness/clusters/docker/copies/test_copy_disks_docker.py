@@ -115,7 +115,7 @@ def test_each_volume_of_each_replica_is_a_disk_with_the_images_files(engine, ver
     idle = {"build": ".", "command": "sleep infinity"}
     services = {"one": idle | {"volumes": ["named:/named", "./bound:/bound"]}, "many": idle | {"deploy": {"replicas": 3}}}
     file = write_compose(tmp_path, services, volumes={"named": {}})
-    script = "for d in /own /named /bound; do [ -d $d ] && echo $d $(findmnt -no SOURCE $d) $(stat -c '%U:%a' $d) $(ls -A $d); done"
+    script = "for d in /own /named /bound; do [ -d $d ] && echo $d /dev/loop$(stat -c %Ld $d) $(stat -c '%U:%a' $d) $(ls -A $d); done"
     with open_copy(CopySource((str(file),)), print) as copy:
         containers = engine.api.containers(all=True, filters={"label": f"com.docker.compose.project={copy.project}"})
         outputs = [engine.api.exec_start(engine.api.exec_create(container, ["sh", "-c", script])) for container in containers]

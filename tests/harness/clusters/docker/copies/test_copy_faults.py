@@ -128,7 +128,13 @@ def test_data_folders_are_read_from_the_command_and_the_variables(service, folde
 
 @pytest.mark.parametrize("devices", [{}, {"0": "loop"}])
 def test_a_shortage_of_devices_is_noted_and_data_is_served_first(devices, monkeypatch):
-    report = {"works": bool(devices), "devices": devices, "why": "all are in use", "mend": "free some"}
+    report = {
+        "works": bool(devices),
+        "devices": devices,
+        "links": dict.fromkeys(devices, "link"),
+        "why": "all are in use",
+        "mend": "free some",
+    }
     monkeypatch.setattr(disks, "create_disks", lambda *_, whole: report)
     names = ("logs", "data")
     service = {"image": "db", "volumes": [{"type": "volume", "source": name, "target": f"/{name}"} for name in names]}
@@ -138,6 +144,7 @@ def test_a_shortage_of_devices_is_noted_and_data_is_served_first(devices, monkey
     provided = disks.provide_disks(engine, blueprint, False, DiskRequest())
     assert provided.get("devices") == ({"data": "loop"} if devices else None)
     assert report["why"] in blueprint.notes[0]
+    assert [call.kwargs["driver_opts"]["device"] for call in engine.api.create_volume.call_args_list] == ["link"] * len(devices)
 
 
 def test_a_borrowed_volume_is_not_reported_as_that_of_the_image(monkeypatch):
