@@ -103,4 +103,6 @@ def _keep_bridges(running: Blueprint, networks: Model) -> None:
     """Bridges are numbered, so a new network would otherwise take the name of an existing one."""
     old, prefix = running.model["networks"], make_bridge_prefix(running.id)
     for index, (key, network) in enumerate(networks.items(), len(old)):
+        if network.get("external"):  # it exists already
+            continue
         network["driver_opts"][BRIDGE_NAME] = old[key]["driver_opts"][BRIDGE_NAME] if key in old else f"{prefix}{index}"

@@ -1,6 +1,6 @@
 """Keeps a copy's packets from the Engine's host, which even an internal network can reach, and with it every published port.
 
-The rules name the copy's bridges, so they are in place before any network or container exists. They have no lease: the containers of a
+The rules name the copy's bridges, so they are in place before any of the user's containers exists. They have no lease: the containers of a
 killed run stay confined until `heal` removes them. An empty volume records that there is a table to remove.
 
 A reboot erases the rules, and Docker would then start the containers without them. So each container takes its /dev/null from a link that

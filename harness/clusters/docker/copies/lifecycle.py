@@ -37,6 +37,7 @@ from splitbrain.harness.clusters.docker.copies.original import survey_original
 from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
+from splitbrain.harness.clusters.docker.copies.resolver import name_resolver, start_resolver, use_resolver
 from splitbrain.harness.clusters.docker.copies.set_up_command import run_set_up
 from splitbrain.harness.clusters.docker.copies.starting import start_services
 from splitbrain.harness.clusters.docker.copies.ulimits import lower_open_file_limits
@@ -187,13 +188,15 @@ def _provide_images(supply: ImageSupply, blueprint: Blueprint, settings: CopySet
 def _prepare_copy(engine: Engine, forms: Sequence[Blueprint], folder: Path, request: DiskRequest, is_legacy: bool) -> Copy:
     """Create what must exist before the containers do, and write the copy's Compose file. A second form is that of a pending change."""
     blueprint = forms[0]
-    with ThreadPoolExecutor(1) as pool:  # each step mostly waits for its helper container
+    with ThreadPoolExecutor(2) as pool:  # each step mostly waits for its helper container
         firewall = pool.submit(install_firewall, engine, blueprint.id)
+        resolver = pool.submit(start_resolver, engine, forms)
         disks = provide_disks(engine, blueprint, is_legacy, request)
         fill_private_copies(engine, blueprint)
         lower_open_file_limits(engine, blueprint)
         for form in forms:
             guard_services(form.model, firewall.result())
+            use_resolver(form, resolver.result())
     if is_legacy:
         shorten_anonymous_volumes(blueprint.model)
     file = folder / "compose.json"
@@ -309,7 +312,7 @@ def _remove_objects(engine: Engine, blueprint: Blueprint | Copy) -> list[str]:
     for _ in range(MAX_REMOVAL_ROUNDS):
         containers = engine.api.containers(all=True, filters={"label": [f"{PROJECT}={blueprint.project}"]})
         with ThreadPoolExecutor() as pool:
-            list(pool.map(remove, [container["Id"] for container in containers]))
+            list(pool.map(remove, [name_resolver(blueprint.project), *(container["Id"] for container in containers)]))
         _, problems = remove_run(engine, blueprint.id)
         if not problems and not engine.api.containers(all=True, filters={"label": [f"{RUN}={blueprint.id}"]}):
             break

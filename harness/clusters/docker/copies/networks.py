@@ -18,8 +18,10 @@ LOCAL_ROUTE = re.compile(r"([\d.]+)\n(?: +/.*\n)*? +/32 host LOCAL")  # in /proc
 KEPT_OPTIONS = ("com.docker.network.driver.mtu", "com.docker.network.bridge.enable_icc")
 DEFAULT_BRIDGE = "sb-bridge"  # the key of the network that stands for Docker's default bridge
 # Engines before 26 ask the host's resolver from the host's own namespace, even for an internal network (CVE-2024-29018). A server that
-# is named explicitly is asked from inside the container, where this one refuses at once.
+# is named explicitly is asked from inside the container, where this one refuses at once. `resolver.py` then puts its own in its place.
 NO_RESOLVER = "127.0.0.254"
+ENGINE_RESOLVER, LOOPBACK_SUBNETS = "127.0.0.11", ("127.0.0.0/8", "::1/128")
+CREATED_NETWORKS = "x-created-networks"  # the section with the settings of those that Compose gets as external ones
 
 
 class Namesake(NamedTuple):
@@ -49,13 +51,20 @@ def isolate_networks(blueprint: Blueprint, separator: str, namesakes: Sequence[N
         if "networks" in service:
             _keep_names(blueprint, name, [each for each in namesakes if each.service == name])
             _expose_ports(service)
-            service["dns"] = service.get("dns") or [NO_RESOLVER]
+            service["dns"] = _list_own_name_servers(blueprint.model, service) or [NO_RESOLVER]
             if replica_links:
                 service["external_links"] = list(replica_links)
         service.pop("container_name", None)
         service.pop("ports", None)
     used = sorted({key for service in services.values() for key in service.get("networks", ())})
     blueprint.model["networks"] = {key: _make_network(blueprint, key, networks[key], index) for index, key in enumerate(used)}
+
+
+def _list_own_name_servers(model: Model, service: Model) -> list[str]:
+    """Return those of a service's `dns` that are within the project. A query to any other might go unanswered for seconds."""
+    servers, inside = service.get("dns") or [], [*LOOPBACK_SUBNETS, *list_fixed_subnets(model)]
+    servers = [servers] if isinstance(servers, str) else servers
+    return [server for server in servers if server != ENGINE_RESOLVER and _overlaps(server, inside)]
 
 
 def count_replicas(service: Model) -> int:
@@ -140,7 +149,8 @@ def is_own_bridge(network: Model) -> bool:
 def list_fixed_subnets(model: Model) -> list[str]:
     """Return the subnets that the file of an original or a copy prescribes for the copy."""
     used = {key for service in model["services"].values() for key in service.get("networks", ())}
-    bridges = [network for key, network in model.get("networks", {}).items() if key in used and is_own_bridge(network)]
+    networks = model.get("networks", {}) | model.get(CREATED_NETWORKS, {})
+    bridges = [network for key, network in networks.items() if key in used and is_own_bridge(network)]
     return [pool["subnet"] for network in bridges for pool in network.get("ipam", {}).get("config") or () if "subnet" in pool]
 
 
@@ -181,6 +191,6 @@ def check_host_is_outside(engine: Engine, blueprint: Blueprint) -> None:
 def _overlaps(subnet: str, held: Sequence[str]) -> bool:
     try:
         wanted = ipaddress.ip_network(subnet, strict=False)
+        return any(wanted.overlaps(ipaddress.ip_network(other, strict=False)) for other in held)
     except ValueError:  # the Engine will reject it in its own words
         return False
-    return any(wanted.overlaps(ipaddress.ip_network(other, strict=False)) for other in held)
