@@ -105,6 +105,14 @@ def test_another_image_brings_its_own_defaults():
     assert successor.config == {"Image": "db:2", "Env": ["MODE=a", "PEER=b"], "User": "db"}
 
 
+@pytest.mark.parametrize(("service", "host_name"), [({}, None), ({"hostname": "0123456789ab"}, "0123456789ab")])
+def test_an_upgrade_keeps_the_host_name_only_if_the_file_sets_it(service, host_name):
+    successor = Successor({"Hostname": "0123456789ab"}, {"default": {"Aliases": ["mq", "0123456789ab"]}})
+    successor.change_image("mq:2", {}, service)
+    assert successor.config.get("Hostname") == host_name
+    assert successor.endpoints["default"]["Aliases"] == list(filter(None, ["mq", host_name]))
+
+
 def find_data(volumes, named=()):
     """Return what is emptied of a container with these path -> volume. The volumes `foreign` and `shared` are not its own."""
     engine = MagicMock()

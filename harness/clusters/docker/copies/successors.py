@@ -46,9 +46,11 @@ class Successor:
         return cls(config, {name: {key: each.get(key) for key in ENDPOINT_SETTINGS} for name, each in networks.items()})
 
     def change_image(self, image: str, old_defaults: Json, service: Json) -> None:
-        """Use another image. Drop what came from the old one's `Config`, unless the Compose service says the same."""
+        """Use another image, as `up` would. Drop what came from the old one's `Config`, unless the Compose service says the same."""
         config = self.config
         config["Image"] = image
+        if not service.get("hostname"):  # Docker generates a new one, and some servers name their data after it
+            self._forget_host_name()
         for field, key in INHERITED.items():
             if service.get(key) is None and config.get(field) == old_defaults.get(field):
                 config.pop(field, None)
@@ -57,6 +59,11 @@ class Successor:
         own_variables = service.get("environment") or {}
         inherited = {entry for entry in old_defaults.get("Env") or () if own_variables.get(entry.partition("=")[0]) is None}
         config["Env"] = [entry for entry in config.get("Env") or () if entry not in inherited]
+
+    def _forget_host_name(self) -> None:
+        former = self.config.pop("Hostname", None)
+        for endpoint in self.endpoints.values():  # older Engines list the container's short id there
+            endpoint["Aliases"] = [alias for alias in endpoint["Aliases"] or () if alias != former]
 
     def change_launch(self, launch: Launch) -> None:
         """Start with this command and environment. The entry point keeps its number of words."""
