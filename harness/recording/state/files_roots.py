@@ -16,8 +16,8 @@ from typing import NamedTuple
 from docker.utils import decode_json_header
 
 from splitbrain.harness.clusters.detection import detect_systems
+from splitbrain.harness.clusters.docker.host_paths import list_protected_folders
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state.host_paths import list_protected_folders
 from splitbrain.harness.recording.state.ownership import MOUNT_OPTION, Mount, Project, has_generated_name
 from splitbrain.harness.recording.state.restorable import UNTOUCHED
 from splitbrain.harness.scenarios.stores.discovery import OTHER_DATABASES, OTHER_SERVERS, TOOLS, list_programs

@@ -15,9 +15,9 @@ from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker.attach import PROJECT, read_own_labels
 from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.host_paths import find_host_path
 from splitbrain.harness.clusters.docker.record import record_halt
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.recording.state.host_paths import find_host_path
 from splitbrain.harness.recording.state.programs import run_in_container
 from splitbrain.harness.recording.state.restorable import UNTOUCHED, Site
 from splitbrain.harness.scenarios.application import Application

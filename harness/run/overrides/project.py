@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from splitbrain.harness.clusters.docker.copies.blueprint import Model, unescape_dollars
 from splitbrain.harness.clusters.docker.copies.program import Compose
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
+from splitbrain.harness.clusters.docker.copies.scratch import choose_scratch_folder
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.run.overrides.errors import Unwritable
@@ -46,7 +47,7 @@ class Project:
 
     def resolve_with(self, override: str) -> Model:
         """Return the resolved project with an override of this content."""
-        with tempfile.TemporaryDirectory() as folder:
+        with tempfile.TemporaryDirectory(dir=choose_scratch_folder()) as folder:
             file = Path(folder, "fix.yaml")
             file.write_text(override, encoding="utf-8")
             source = replace(self.source, files=(*self.source.files, str(file)))
@@ -61,7 +62,7 @@ class Project:
         if "$" not in path:
             return path
         service = {"image": "none", "labels": {"path": f"={path}"}}  # the prefix keeps it a string
-        with tempfile.NamedTemporaryFile("w", suffix=".json") as question:
+        with tempfile.NamedTemporaryFile("w", suffix=".json", dir=choose_scratch_folder()) as question:
             json.dump({"services": {"question": service}}, question)
             question.flush()
             source = CopySource((question.name,), env_files=tuple(filter(os.path.isfile, env_files)), project_directory=self.source.folder)

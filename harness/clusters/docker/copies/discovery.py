@@ -15,6 +15,7 @@ import yaml
 from msgspec.structs import replace
 
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
+from splitbrain.harness.clusters.docker.copies.scratch import choose_scratch_folder
 from splitbrain.harness.core.compose_option import DEFAULT_FILES, add_override_file, list_default_files, may_set_variable
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.cluster import Completed, Say
@@ -41,7 +42,7 @@ def read_variables(names: Sequence[str], folder: str, env_files: Sequence[str] =
     if not any(may_set_variable(name, folder, env_files) for name in names):
         return dict.fromkeys(names, "")
     service = {"image": "none", "labels": {name: f"value=${{{name}:-}}" for name in names}}  # the prefix keeps it a string
-    with tempfile.NamedTemporaryFile("w", suffix=".json") as question:
+    with tempfile.NamedTemporaryFile("w", suffix=".json", dir=choose_scratch_folder()) as question:
         json.dump({"services": {"question": service}}, question)
         question.flush()
         source = CopySource((question.name,), env_files=tuple(env_files), project_directory=folder)

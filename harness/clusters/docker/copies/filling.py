@@ -17,9 +17,13 @@ from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, escap
 from splitbrain.harness.clusters.docker.copies.host_files import MISSING, PathFacts
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import run_once
+from splitbrain.harness.clusters.docker.host_paths import find_host_path
 from splitbrain.harness.core.errors import SetupError
 
 COPY_CAPABILITIES = ("CHOWN", "FOWNER", "FSETID", "MKNOD")
+# The services mount the staged copies by the volume's path. Under WSL 2, Docker Desktop may look that up in the user's distribution, and
+# mount an empty folder. So the helper mounts it in that way too, and compares.
+STAGE_BY_PATH = f"{STAGE}-by-path"
 DESKTOP_PREFIX = "/host_mnt"  # where Docker Desktop's virtual machine has the user's files
 
 
@@ -56,15 +60,21 @@ def fill_private_copies(engine: Engine, blueprint: Blueprint) -> None:
         staged = [bind for bind in list_binds(blueprint.model) if is_within(bind.path, STAGE)]
         if blueprint.staged:  # even if only a pending change mounts them
             stage = engine.api.create_volume(f"{blueprint.project}-files", labels=blueprint.make_labels("volume"))
-            mounts.append(Mount(STAGE, stage["Name"], no_copy=True))
+            mounts += [Mount(STAGE, stage["Name"], no_copy=True), _mount_read_only(stage["Mountpoint"], STAGE_BY_PATH)]
             for bind in staged:
                 bind.mount["source"] = escape_dollars(stage["Mountpoint"] + bind.path.removeprefix(STAGE))
         request: dict[str, Any] = {"empty": [], "copies": [], "needed": [bind.path for bind in staged], "stage": STAGE}
+        request["stage_by_path"] = STAGE_BY_PATH
         for index, (destination, path) in enumerate(destinations.items()):
             source = f"/source/{index}{path}"  # one path may lie within another, and an error should show it
             mounts.append(_mount_read_only(path, source))
             request["empty" if path in blueprint.emptied else "copies"].append((source, destination))
-        _run_helper(engine, blueprint.id, "copy", request, mounts)
+        try:
+            _run_helper(engine, blueprint.id, "copy", request, mounts)
+        except APIError as error:
+            if blueprint.staged and stage["Mountpoint"] in str(error.explanation):
+                raise _explain_failure(f"{host_files.STAGE_NOT_FOUND} {', '.join(blueprint.staged)}") from error
+            raise
         blueprint.notes += _describe_writers(engine, [path for path in destinations.values() if path not in blueprint.emptied])
 
 
@@ -85,10 +95,13 @@ def _run_helper(engine: Engine, copy_id: str, action: str, request: object, moun
     command = ["python3", "-I", "-c", inspect.getsource(host_files), action, json.dumps(request)]
     result = run_once(engine, command, run_labels(copy_id, 0, "once"), {"mounts": list(mounts), "cap_add": COPY_CAPABILITIES})
     if result.code:
-        reason = result.err.strip().rpartition("\n")[2]
-        hint = "mount it read-only or as a named volume, in the file or in an override file"
-        raise SetupError(f"a bind mount cannot be copied: {reason}", "nothing was started", hint)
+        raise _explain_failure(result.err.strip().rpartition("\n")[2])
     return result.out
+
+
+def _explain_failure(reason: str) -> SetupError:
+    hint = "mount it read-only or as a named volume, in the file or in an override file"
+    return SetupError(f"a bind mount cannot be copied: {reason}", "nothing was started", hint)
 
 
 def _describe_writers(engine: Engine, paths: Sequence[str]) -> list[str]:
@@ -96,7 +109,7 @@ def _describe_writers(engine: Engine, paths: Sequence[str]) -> list[str]:
     writers, written = set(), set()
     for container in engine.api.containers():
         for mount in container.get("Mounts") or ():
-            source = mount.get("Source", "").removeprefix(DESKTOP_PREFIX)
+            source = find_host_path(mount.get("Source", ""), mount.get("Destination", ""), container.get("Labels") or {}, paths)
             if not source or not mount.get("RW"):
                 continue
             if shared := [path for path in paths if is_within(path, source) or is_within(source, path)]:

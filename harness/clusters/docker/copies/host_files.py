@@ -13,6 +13,7 @@ from typing import NamedTuple
 MAX_BYTES = 256 << 20  # of one writable bind mount
 MAX_COPIED_FILES, MAX_SEARCHED_FILES = 20_000, 200_000
 MISSING, FILE, FOLDER = "missing", "file", "folder"
+STAGE_NOT_FOUND = "the Engine cannot mount a part of a volume by its path, as under WSL 2, and so not the private copy of"
 SPECIAL_FILES = {stat.S_IFSOCK: "socket", stat.S_IFIFO: "pipe", stat.S_IFBLK: "device", stat.S_IFCHR: "device"}
 
 
@@ -114,6 +115,8 @@ def _main(action: str, argument: str) -> None:
     if action == "survey":
         print(json.dumps(survey_paths(request)))
         return
+    if request["needed"] and not os.path.samefile(request["stage"], request["stage_by_path"]):
+        sys.exit(f"{STAGE_NOT_FOUND} {', '.join(path.removeprefix(request['stage']) for path in sorted(set(request['needed'])))}")
     for source, destination in request["empty"]:
         copy_empty(source, destination)
     for source, destination in request["copies"]:

@@ -9,17 +9,20 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import json
+import os
 import re
+import shlex
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from docker.errors import APIError
+from docker.errors import APIError, NotFound
+from docker.utils import version_gte
 
 from splitbrain.harness.clusters.docker.copies.blueprint import Model, unescape_dollars
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
-from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Completed, Say
 
@@ -27,7 +30,7 @@ REPOSITORY = "splitbrain/copy"
 BUILD_PROJECT = "splitbrain-build"  # Compose puts the project's name into the image, so a copy's own name would defeat the cache
 EXPORTING_KEYS = ("tags", "cache_to", "x-bake")  # of `build`: they write elsewhere than to its image
 IMAGE_KEYS = ("image", "build", "platform")
-HOOK_INFIX = ".pre_start."
+HOOK_INFIX, MOUNT_INFIX = ".pre_start.", ".volumes."
 BUILD_STEP = re.compile(r"^ ---> Running in ([0-9a-f]{12})$", re.MULTILINE)
 NOTHING_STARTED = "nothing was started"
 
@@ -63,8 +66,8 @@ class ImageSupply:
     def provide(self, model: Model, offline: bool, reuse: bool) -> None:
         """Leave each service with only an `image`. With `reuse`, what was built before is not built again. Raise SetupError."""
         self._variables = _take_secret_values(model)
+        builders = retag_builds(_list_image_users(model["services"]))
         services = _list_image_users(model["services"])
-        builders = retag_builds(services)
         pulled = {service["image"]: name for name, service in services.items() if service["image"] not in builders}
         ids = {tag: self.engine.image_id(tag) for tag in (*builders, *pulled)}
         missing = {tag: name for tag, name in (builders | pulled).items() if not ids[tag]}
@@ -74,6 +77,9 @@ class ImageSupply:
         for tag, name in pulled.items():
             if tag in missing:
                 self._pull(model, name)
+        for name, service in model["services"].items():
+            if service["image"] in pulled and (platform := service.get("platform") or os.environ.get("DOCKER_DEFAULT_PLATFORM")):
+                self._check_platform(name, service["image"], platform)
         unbuilt = {tag: name for tag, name in builders.items() if tag not in self._built}
         if outdated := [name for tag, name in unbuilt.items() if tag in missing or not (reuse or offline)]:
             self._build(model, outdated)
@@ -89,11 +95,30 @@ class ImageSupply:
         completed = self._run(model, ["pull", "--quiet", name])
         if not self.engine.image_id(tag):
             problem = f"the image {tag} of {name} is missing, and Compose could not pull it: {quote_last_words(completed)}"
-            service = name.partition(HOOK_INFIX)[0]
+            service = name.partition(HOOK_INFIX)[0].partition(MOUNT_INFIX)[0]
             hint = "correct its name, or build or pull it"
             if service not in self.data_services:
                 hint += f"; or leave it out: --without {service}"
             raise SetupError(problem, NOTHING_STARTED, hint)
+
+    def _check_platform(self, name: str, tag: str, platform: str) -> None:
+        """Raise SetupError if the local image is for another platform. A pull would move the user's tag.
+
+        An image may have several platforms, and a platform several spellings. So the Engine is asked for a container.
+        """
+        api = self.engine.api
+        if not version_gte(api.api_version, "1.41"):  # it ignores the platform
+            return
+        labels = run_labels(f"once{os.getpid()}", 0, "once")
+        try:
+            container = api.create_container(tag, entrypoint=["/never-started"], labels=labels, platform=platform, network_disabled=True)
+        except NotFound as error:
+            command = shlex.join(["docker", "pull", "--platform", platform, tag])
+            hint = f"run `{command}`, which also replaces it for your other containers; or remove `platform`"
+            raise SetupError(
+                f"{name} needs {platform}, but the local image {tag} is for another platform", NOTHING_STARTED, hint
+            ) from error
+        api.remove_container(container, v=True)
 
     def _build(self, model: Model, names: Sequence[str]) -> None:
         self.say(f"building the image of {', '.join(names)}")
@@ -135,11 +160,16 @@ def _take_secret_values(model: Model) -> dict[str, str]:
 
 
 def _list_image_users(services: Mapping[str, Model]) -> dict[str, Model]:
-    """Return the services, and each `pre_start` hook with an image of its own as if it were one."""
+    """Return the services, and as if they were such, the `pre_start` hooks with an image of their own and the mounts of an image."""
     users = dict(services)
     for name, service in services.items():
         users |= {f"{name}{HOOK_INFIX}{index}": hook for index, hook in enumerate(service.get("pre_start", ())) if hook.get("image")}
+        users |= {f"{name}{MOUNT_INFIX}{index}": {"image": mount["source"]} for index, mount in enumerate(_list_image_mounts(service))}
     return users
+
+
+def _list_image_mounts(service: Model) -> list[Model]:
+    return [mount for mount in service.get("volumes", ()) if mount["type"] == "image"]
 
 
 def name_default_images(services: Mapping[str, dict[str, Any]], project: str) -> None:
@@ -177,15 +207,19 @@ def retag_builds(services: Mapping[str, dict[str, Any]]) -> dict[str, str]:
     """Let the services use our tags for what the project builds. Return each tag -> the first service that builds it."""
     builders: dict[str, str] = {}
     replacements: dict[str, str] = {}
+    built: dict[str, str] = {}
     for name, service in services.items():
         if "build" not in service:
             continue
         service["build"] = _drop_exports(service["build"])
         tag = _derive_tag(service)
+        built[name] = tag
         if "image" in service:
             replacements[service["image"].removesuffix(":latest")] = tag
         service["image"] = tag
         builders.setdefault(tag, name)
     for service in services.values():  # often only one of several nodes has the `build`
         service["image"] = replacements.get(service["image"].removesuffix(":latest"), service["image"])
+        for mount in _list_image_mounts(service):  # its source may also be the name of a service with a build
+            mount["source"] = (built | replacements).get(mount["source"].removesuffix(":latest"), mount["source"])
     return builders

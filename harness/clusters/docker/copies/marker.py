@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import os
 import shutil
-import tempfile
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from splitbrain.harness.clusters.docker.copies.scratch import choose_scratch_folder
 from splitbrain.harness.clusters.docker.engine import LABEL, ROLE, RUN, Engine, run_labels
 
 COPY_ROLE = "copy"
@@ -17,7 +17,7 @@ FOLDER_PREFIX = "splitbrain-copy-"
 
 def mark_copy(engine: Engine, copy_id: str, file: str) -> Path:
     """Create the marker, and then the folder, which only this user can read. Return the folder."""
-    folder = Path(tempfile.gettempdir(), f"{FOLDER_PREFIX}{copy_id}")
+    folder = choose_scratch_folder() / f"{FOLDER_PREFIX}{copy_id}"
     labels = run_labels(copy_id, 0, COPY_ROLE) | {FILE_LABEL: os.path.realpath(file), FOLDER_LABEL: str(folder)}
     engine.api.create_volume(f"sb-{copy_id}-{COPY_ROLE}", labels=labels)
     folder.mkdir(mode=0o700)

@@ -10,10 +10,12 @@ from dataclasses import dataclass
 from typing import Any
 
 from splitbrain.harness.clusters.docker.attach import NUMBER, ONEOFF, PROJECT, SERVICE
+from splitbrain.harness.clusters.docker.copies.binds import list_binds
 from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.events import CONFIG_FILES, WORKING_DIR
 from splitbrain.harness.clusters.docker.copies.networks import Namesake, count_replicas
 from splitbrain.harness.clusters.docker.engine import RUN, Engine
+from splitbrain.harness.clusters.docker.host_paths import find_host_path
 from splitbrain.harness.core.protocols.copies import CopySource, PublishedPort
 
 ENVIRONMENT_FILES, NETWORK_KEY = "com.docker.compose.project.environment_file", "com.docker.compose.network"
@@ -58,6 +60,7 @@ def survey_original(engine: Engine, model: Model, source: CopySource) -> Origina
     containers = [each for each in existing if _get_label(each, PROJECT) in projects]
     replicas = [each for each in containers if _get_label(each, ONEOFF) == "False"]
     mounts = [mount for container in containers for mount in container.get("Mounts") or ()]
+    declared = [bind.path for bind in list_binds(model)]
 
     objects = [_get_name(container) for container in containers]
     objects += [mount["Name"] for mount in mounts if mount.get("Name")]
@@ -71,10 +74,15 @@ def survey_original(engine: Engine, model: Model, source: CopySource) -> Origina
         objects=objects,
         ports=tuple(dict.fromkeys([*_list_open_ports(containers), *_list_declared_ports(model)])),
         addresses=[each["IPAddress"] for container in containers for each in _get_endpoints(container).values() if each.get("IPAddress")],
-        mounted=[mount["Source"] for mount in mounts if mount["Type"] == "bind" and mount.get("RW")],
+        mounted=[path for container in containers for path in _list_writable_paths(container, declared)],
         others=sorted(set(others) - set(objects)),
         notes=list(dict.fromkeys(_describe_differences(replicas, model, source))),
     )
+
+
+def _list_writable_paths(container: Listed, declared: Sequence[str]) -> list[str]:
+    binds = [mount for mount in container.get("Mounts") or () if mount["Type"] == "bind" and mount.get("RW")]
+    return [find_host_path(mount["Source"], mount.get("Destination", ""), container.get("Labels") or {}, declared) for mount in binds]
 
 
 def _get_label(listed: Listed, label: str) -> str:

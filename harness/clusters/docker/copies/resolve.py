@@ -15,6 +15,7 @@ from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.discovery import read_variables
 from splitbrain.harness.clusters.docker.copies.long_syntax import normalize_model
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
+from splitbrain.harness.clusters.docker.copies.scratch import choose_scratch_folder
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.copies import CopySource
@@ -170,7 +171,7 @@ def _inline_variables(compose: Compose, source: CopySource, model: Model) -> Non
     variables = {definition["environment"] for definition in definitions if "environment" in definition}
     if not variables:
         return
-    with tempfile.NamedTemporaryFile("w", suffix=".json") as question:
+    with tempfile.NamedTemporaryFile("w", suffix=".json", dir=choose_scratch_folder()) as question:
         json.dump({"x-values": {name: f"${{{name}?}}" for name in variables}}, question)
         question.flush()
         answer, _ = _read_current_model(compose, source, [question.name])

@@ -8,11 +8,11 @@ from unittest.mock import MagicMock, call
 import pytest
 
 from splitbrain.harness.clusters.docker.attach import NUMBER, PROJECT
+from splitbrain.harness.clusters.docker.host_paths import find_host_path
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.recording.state import files, files_agent, files_helper, files_servers, journal, sqlite
 from splitbrain.harness.recording.state.files_helper import Helper
 from splitbrain.harness.recording.state.files_roots import Root, choose_roots, find_source, list_changes, list_servers, list_unrestored
-from splitbrain.harness.recording.state.host_paths import find_host_path
 from splitbrain.harness.recording.state.journal import Journal, Manifest, Part
 from splitbrain.harness.recording.state.last_restore import LastRestore, restore_and_restart
 from splitbrain.harness.recording.state.ownership import ANONYMOUS

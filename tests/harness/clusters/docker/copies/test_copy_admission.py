@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 import pytest
+from docker.errors import APIError
 
 from splitbrain.harness.clusters.docker.copies import filling, host_files, lifecycle
 from splitbrain.harness.clusters.docker.copies.images import REPOSITORY, ImageSupply
@@ -40,18 +41,24 @@ def write_large(path):
     write_file(path, host_files.MAX_BYTES + 1)
 
 
-def fill(blueprint, folder, monkeypatch):
-    """Make the private copies, with a folder in place of the helper container. Return where each service's mounts then lead."""
+def fill(blueprint, folder, monkeypatch, locate=str):
+    """Make the private copies, with a folder in place of the helper container. Return where each service's mounts then lead.
+
+    `locate` gives the place that the Engine mounts for the path of a volume.
+    """
+    stage = Path(f"{folder}{filling.STAGE}")
+    stage.mkdir(parents=True)
 
     def run_helper(engine, copy_id, action, request, mounts):
         sources = {mount["Target"]: mount["Source"] for mount in mounts}
         assert all(mount["ReadOnly"] for mount in mounts if mount["Type"] == "bind")
         local = {kind: [(sources[source], f"{folder}{copy}") for source, copy in request[kind]] for kind in ("empty", "copies")}
         local |= {"needed": [f"{folder}{path}" for path in request["needed"]], "stage": f"{folder}{request['stage']}"}
+        local["stage_by_path"] = locate(sources.get(request["stage_by_path"], ""))
         host_files._main(action, json.dumps(local))
 
-    engine = MagicMock()
-    engine.api.create_volume.return_value = {"Name": "files", "Mountpoint": f"{folder}{filling.STAGE}"}
+    engine = MagicMock(translate_errors=contextlib.nullcontext)
+    engine.api.create_volume.return_value = {"Name": "files", "Mountpoint": str(stage)}
     monkeypatch.setattr(filling, "_run_helper", run_helper)
     filling.fill_private_copies(engine, blueprint)
     mounts = [mount for service in blueprint.model["services"].values() for mount in service.get("volumes", ())]
@@ -64,6 +71,21 @@ def test_a_large_file_starts_empty(size, is_copied, tmp_path, monkeypatch):
     blueprint = admit({"db": DB | {"volumes": [f"{tmp_path}/shop.db:/x:rw"]}})
     assert fill(blueprint, tmp_path / "copy", monkeypatch)["/x"].stat().st_size == (size if is_copied else 0)
     assert ("shop.db" in str(blueprint.notes)) is not is_copied
+
+
+@pytest.mark.parametrize("creates_missing_source", [True, False])
+def test_a_file_is_never_replaced_by_an_empty_folder(creates_missing_source, tmp_path, monkeypatch):
+    """Under WSL 2, Docker Desktop looks for /var/lib/docker in the user's distribution: docker/for-win issues 4812 and 11958."""
+
+    def locate(path):
+        if creates_missing_source:
+            return str(tmp_path)
+        raise APIError("refused", explanation=f"bind source path does not exist: {path}")
+
+    write_file(tmp_path / "redis.conf", 1)
+    blueprint = admit({"db": DB | {"volumes": [f"{tmp_path}/redis.conf:/x:rw"]}})
+    with pytest.raises(SystemExit if creates_missing_source else SetupError, match=r"redis\.conf"):
+        fill(blueprint, tmp_path / "copy", monkeypatch, locate)
 
 
 @pytest.mark.parametrize("is_by_count", [False, True])
@@ -260,8 +282,8 @@ def start(monkeypatch, tmp_path):
 
 
 def test_no_container_of_a_copy_starts_without_the_firewall(start):
-    copy = start.run({"db": DB, "job": DB | {"network_mode": "none"}})
-    services = json.loads(Path(copy.file).read_text())["services"]
+    start.run({"db": DB, "job": DB | {"network_mode": "none"}})
+    services = start.blueprint.model["services"]
     assert [service["devices"] for service in services.values()] == [["/run/guard:/dev/null:rwm"]] * 2
 
 

@@ -1,0 +1,34 @@
+"""Chooses the place of temporary files that Compose must read.
+
+Docker's snap has a /tmp of its own, and cannot read hidden folders in the home folder (see the README of canonical/docker-snap).
+"""
+
+from __future__ import annotations
+
+import os
+import pwd
+import shutil
+import tempfile
+from pathlib import Path
+
+from splitbrain.harness.core.errors import SetupError
+
+SNAP_FOLDER = "snap/docker/common"  # in the home folder; the snap knows it as SNAP_USER_COMMON
+
+
+def choose_scratch_folder() -> Path:
+    """Return an existing folder that Compose sees as this process does. Raise SetupError if there is none."""
+    if not any(map(_is_snap, ("docker", "docker-compose"))):
+        return Path(tempfile.gettempdir())
+    folder = Path(pwd.getpwuid(os.getuid()).pw_dir, SNAP_FOLDER)  # snapd ignores HOME
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        problem = f"Docker's snap reads only files in your home folder, but {folder} cannot be created: {error.strerror}"
+        raise SetupError(problem, "nothing was started", "use an account with a home folder, or install Docker from a package") from error
+    return folder
+
+
+def _is_snap(program: str) -> bool:
+    """Each command of a snap is a link to the program `snap`."""
+    return Path(shutil.which(program) or program).resolve().name == "snap"
