@@ -22,7 +22,8 @@ from random import Random
 from typing import Any, ClassVar
 
 from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
-from splitbrain.harness.clusters.commands import run_cancellable, run_local_command
+from splitbrain.harness.clusters.commands import run_cancellable
+from splitbrain.harness.clusters.docker.copies.command_gate import run_user_command
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import mask_output
 from splitbrain.harness.core.options import Option
@@ -131,7 +132,7 @@ async def _run(view: View, name: str, params: Mapping[str, Any], beside: bool) -
     assert cluster is not None
     argv, env, limit_s = ["/bin/sh", "-c", params["run"]], command_environment(view, cluster, name, beside), params["limit"]
     if beside:
-        return await run_cancellable(lambda stop: run_local_command(argv, env, limit_s, stop))
+        return await run_cancellable(lambda stop: run_user_command(params["run"], env, limit_s, stop))
     return await cluster.exec(name, argv, limit_s, env)
 
 

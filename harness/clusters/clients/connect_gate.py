@@ -88,6 +88,15 @@ class ConnectGate:
             self._child_end.shutdown(socket.SHUT_RDWR)
             self._thread.join()
 
+    def close_when_unused(self) -> None:
+        """Close the gate once the child and all its descendants have ended, without waiting for that."""
+
+        def wait_and_close() -> None:
+            self._thread.join()
+            self.close()
+
+        threading.Thread(target=wait_and_close, name="connect-gate-closer", daemon=True).start()
+
     def _serve(self) -> None:
         _, descriptors, _, _ = socket.recv_fds(self._own_end, 1, 1)
         if not descriptors:  # the child was never started

@@ -23,6 +23,7 @@ from splitbrain.harness.clusters.docker.copies.advertised import list_advertised
 from splitbrain.harness.clusters.docker.copies.binds import Bind, list_binds
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
 from splitbrain.harness.clusters.docker.copies.change_preparation import DesignedChange, design_change, prepare_change
+from splitbrain.harness.clusters.docker.copies.command_gate import gate_commands
 from splitbrain.harness.clusters.docker.copies.disks import provide_disks, shorten_anonymous_volumes
 from splitbrain.harness.clusters.docker.copies.evidence import register_copy_secrets, store_logs_on_failure
 from splitbrain.harness.clusters.docker.copies.filling import fill_private_copies, survey_engine_host
@@ -111,6 +112,7 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
             removal.enter_context(_keep_copy(removal.pop_all(), say, _describe_kept(compose, copy)))
         if settings.store is not None:
             removal.enter_context(store_logs_on_failure(engine, copy, settings.store))
+        removal.enter_context(gate_commands(copy))
         has_started.set()
         say(f"starting a copy of {' + '.join(Path(file).name for file in source.files)} as the project {copy.project}")
         for note in copy.notes:

@@ -18,7 +18,7 @@ SNAP_FOLDER = "snap/docker/common"  # in the home folder; the snap knows it as S
 
 def choose_scratch_folder() -> Path:
     """Return an existing folder that Compose sees as this process does. Raise SetupError if there is none."""
-    if not any(map(_is_snap, ("docker", "docker-compose"))):
+    if not uses_snap():
         return Path(tempfile.gettempdir())
     folder = Path(pwd.getpwuid(os.getuid()).pw_dir, SNAP_FOLDER)  # snapd ignores HOME
     try:
@@ -29,6 +29,6 @@ def choose_scratch_folder() -> Path:
     return folder
 
 
-def _is_snap(program: str) -> bool:
-    """Each command of a snap is a link to the program `snap`."""
-    return Path(shutil.which(program) or program).resolve().name == "snap"
+def uses_snap() -> bool:
+    """Return whether Docker's commands are those of its snap. Each of these is a link to the program `snap`."""
+    return any(Path(shutil.which(program) or program).resolve().name == "snap" for program in ("docker", "docker-compose"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import threading
 
-from splitbrain.harness.clusters.commands import run_local_command
+from splitbrain.harness.clusters.docker.copies.command_gate import run_user_command
 from splitbrain.harness.clusters.docker.copies.program import quote_last_words
 from splitbrain.harness.clusters.docker.copies.waiting import ReadinessWait
 from splitbrain.harness.clusters.docker.engine import Engine
@@ -15,7 +15,7 @@ from splitbrain.harness.core.protocols.copies import Copy
 
 def run_set_up(copy: Copy, command: str, limit_s: float, cancel: threading.Event) -> None:
     """Run the command in a shell on this machine. Raise SetupError if it fails."""
-    completed = run_local_command(["/bin/sh", "-c", command], copy.environment, limit_s, cancel)
+    completed = run_user_command(command, copy.environment, limit_s, cancel)
     if completed.code:
         problem = f"the set-up command failed: {quote_last_words(completed)}"
         raise SetupError(problem, way_out="it has no terminal, so `exec` needs -T; --keep keeps the copy, to try it by hand")
