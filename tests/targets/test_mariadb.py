@@ -269,6 +269,6 @@ async def test_plain_replication_does_not_fail_over(monkeypatch, member):
     monkeypatch.setattr(preflight, "_inspect_server", AsyncMock(side_effect=states))
     monkeypatch.setattr(preflight, "_describe_existing_data", AsyncMock(return_value=""))
     monkeypatch.setattr(preflight, "_find_reach", AsyncMock(return_value=0))
-    monkeypatch.setattr(preflight, "layout", AsyncMock())
+    monkeypatch.setattr(preflight, "layout", AsyncMock(**{"read_data_folders.return_value": {}}))
     survey = await preflight.inspect_mariadb(SimpleNamespace(nodes=[Node("n1", 0), Node("n2", 1)]), {})
     assert survey.fails_over == bool(member)
