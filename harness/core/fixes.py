@@ -6,7 +6,7 @@ from typing import Literal
 
 import msgspec
 
-from splitbrain.harness.core.fix_steps import Step
+from splitbrain.harness.core.fix_steps import Step, format_steps
 
 RISKS_EVENT = "risks"
 # How a setting does harm. harness/check/losses/mechanisms.py has the evidence that each one needs.
@@ -126,10 +126,11 @@ class Override(msgspec.Struct, omit_defaults=True):
     command    the command that tests the project with it, and with the clients' fixes; "" if there is nothing to try
     applied    the `action` of each fix that it makes
     unapplied  the `action` of each other fix -> why it is not in the file
-    cautions   what needs care when it is applied to existing data; what would erase data comes first
+    cautions   what needs care when it is applied to existing data
     steps      the commands that apply it to a project with data; none if a plain `up` does
     compose    with `steps`: the words with which their Compose commands begin
     costs      the `action` of each fix -> its `cost`
+    steps_command  the shell command that runs `steps`, which it reads from the file
     """
 
     file: str = ""
@@ -140,3 +141,8 @@ class Override(msgspec.Struct, omit_defaults=True):
     steps: list[Step] = []
     compose: list[str] = []
     costs: dict[str, str] = {}
+    steps_command: str = ""
+
+    def list_step_lines(self) -> list[str]:
+        """Return the lines of the shell command that applies it. A stored run may have only the steps themselves."""
+        return [self.steps_command] if self.steps_command else format_steps(self.steps, self.compose)

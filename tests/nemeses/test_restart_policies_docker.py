@@ -21,4 +21,5 @@ def test_a_policy_that_survives_a_crash_may_not_survive_a_reboot(tmp_path):
     rows = json.loads((tmp_path / "store/latest/results.json").read_text())["assessment"]
     assert [(row["failure"], row["valid"], row["lost"]) for row in rows] == [("primary-crash", True, 0), ("reboot", False, 0)]
     assert [finding["name"] for finding in rows[1]["findings"]] == ["stays-down: reboot in db"]
-    assert yaml.safe_load((tmp_path / "store/latest/fix.yaml").read_text())["services"] == {"db": {"restart": "unless-stopped"}}
+    services = yaml.safe_load((tmp_path / "store/latest/fix.yaml").read_text())["services"]
+    assert {name: service["restart"] for name, service in services.items()} == {"db": "unless-stopped"}

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 import yaml
-from docker.errors import APIError
+from docker.errors import APIError, NotFound
 
 from splitbrain.harness.clusters.attached.facts import MAX_CONFIG_BYTES, find_main_config
 from splitbrain.harness.clusters.docker.engine import Engine
@@ -23,6 +23,9 @@ from splitbrain.harness.core.written_secrets import has_written_secret
 
 LAUNCHES_EVENT = "launches"
 REDIS_TITLE = re.compile(r"(?:\S*/)?((?:redis|valkey)-server) \S*:(\d+)(?: \[cluster\])?\s*")
+REDIS_CALL = re.compile(r"(?:\S*/)?((?:redis|valkey)-server)(?!\S)(?!.*sentinel)")  # with `set-proc-title no`, or only a Unix socket
+NATS_SERVER = "nats-server"
+UNREADABLE = "is not a readable YAML file"
 BITNAMI_KAFKA_FILE = "/bitnami/kafka/config/server.properties"  # with it, that image ignores its variables
 
 
@@ -37,7 +40,9 @@ class ServiceLaunch(msgspec.Struct, omit_defaults=True):
     program          the one that has `config_path`
     mounts           mount point -> whether it is in memory
     image_volumes    the VOLUMEs of its image
-    server, port     the program and the port of a Redis or Valkey, if its process shows them
+    server, port     the program of a Redis, Valkey or NATS, and the port of the first two, if its process shows them
+    has_shell        whether it has /bin/sh
+    has_tools        for Kafka: false for the native build, which comes without its command-line tools
     """
 
     service: str
@@ -53,6 +58,8 @@ class ServiceLaunch(msgspec.Struct, omit_defaults=True):
     image_volumes: list[str] = []
     server: str = ""
     port: int = 0
+    has_shell: bool = True
+    has_tools: bool = True
 
 
 def describe_launches(engine: Engine, nodes: Sequence[Node]) -> dict[str, Any]:
@@ -77,7 +84,14 @@ def _inspect(engine: Engine, node: Node) -> ServiceLaunch:
     processes = list_processes(engine, container)
     if title := next(filter(None, map(REDIS_TITLE.fullmatch, processes)), None):
         launch.server, launch.port = title[1], int(title[2])
+    elif untitled := next(filter(None, map(REDIS_CALL.match, processes)), None):
+        launch.server = untitled[1]
     program, path = find_main_config([line.split() for line in processes])
+    if program == "nats":
+        launch.server = NATS_SERVER
+    launch.has_shell = _has_file(engine, container, "/bin/sh")
+    if program == "kafka" and path.startswith("/opt/kafka/"):
+        launch.has_tools = _has_file(engine, container, "/opt/kafka/bin/kafka-configs.sh")
     if path:
         launch.program = program
         launch.config_path = posixpath.normpath(posixpath.join(config.get("WorkingDir") or "/", path))
@@ -86,6 +100,15 @@ def _inspect(engine: Engine, node: Node) -> ServiceLaunch:
     if program == "kafka" and read_small_file(engine, container["Id"], BITNAMI_KAFKA_FILE, MAX_CONFIG_BYTES):
         launch.config_obstacle = "is copied from a mounted file"
     return launch
+
+
+def _has_file(engine: Engine, container: Mapping[str, Any], path: str) -> bool:
+    try:
+        stream, _ = engine.api.get_archive(container["Id"], path)
+    except NotFound:
+        return False
+    b"".join(stream)  # frees the connection
+    return True
 
 
 def _keep_public(words: list[str] | None) -> list[str] | None:
@@ -100,7 +123,7 @@ def _read_yaml(engine: Engine, container: Mapping[str, Any], path: str) -> tuple
     except (yaml.YAMLError, ValueError, RecursionError):
         config = None
     if not isinstance(config, dict):
-        return "", "is not a readable YAML file"
+        return "", UNREADABLE
     if _is_generated(engine, container, path):
         return "", "was written after the container was created"
     text = yaml.safe_dump(config, sort_keys=False)

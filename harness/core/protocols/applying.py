@@ -29,6 +29,7 @@ class AppliedChange(msgspec.Struct, omit_defaults=True):
     failed_step  which one failed and why, as a clause
     emptied      service of the tested system -> why its new containers do not have the old ones' files, as a clause
     down         those that did not come back
+    refused_up   whether Compose had refused a plain `up` before the steps, and left each container alone
     """
 
     file: str
@@ -38,6 +39,7 @@ class AppliedChange(msgspec.Struct, omit_defaults=True):
     failed_step: str = ""
     emptied: dict[str, str] = {}
     down: list[str] = []
+    refused_up: bool = False
 
 
 class ChangeFollower(Protocol):

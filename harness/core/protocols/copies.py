@@ -89,12 +89,14 @@ class PendingChange(msgspec.Struct, frozen=True):
     file      the copy's next Compose file, beside its present one
     replaced  the services whose settings it changes
     steps     the override's own, as far as they concern services of the copy
+    locked_file  `file` with the override's lock, which Compose should refuse; "" if it has none
     """
 
     name: str
     file: str
     replaced: tuple[str, ...] = ()
     steps: tuple[Step, ...] = ()
+    locked_file: str = ""
 
 
 class Copy(msgspec.Struct, frozen=True):

@@ -15,7 +15,7 @@ from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost,
 from splitbrain.harness.check.assessment import lacks_only_time
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
-from splitbrain.harness.core.fix_steps import STEPS_LABEL, format_steps
+from splitbrain.harness.core.fix_steps import STEPS_LABEL
 from splitbrain.harness.core.fixes import Override
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.protocols.points import PLACES
@@ -116,7 +116,7 @@ def describe_advice(results: Results) -> Iterator[Part]:
     if override is not None and (failed or any(row.risks or row.cures for row in rows)):
         yield from _describe_further_fixes(results, override)
         yield "caution", override.cautions
-        yield STEPS_LABEL, format_steps(override.steps, override.compose)
+        yield STEPS_LABEL, override.list_step_lines()
         yield "try the fix", [_quote_command(override.command)]
         yield "its options", list(_explain_client_options(results, override.command))
     hints = [reason.hint for row in rows if not lacks_only_time(row) for reason in row.reasons]
@@ -191,7 +191,8 @@ def _describe_changes(results: Results) -> list[str]:
             if added := change.get("added"):
                 deeds.append(f"added {', '.join(added)}")
             steps = f", in {format_count(change['steps'], 'step')} of its own" if change.get("steps") else ""
-            sentences.append(f"{change['file']} {' and '.join(deeds)}{steps}")
+            refusal = "; before those, Compose refused a plain `up`, and touched no container" if change.get("refused_up") else ""
+            sentences.append(f"{change['file']} {' and '.join(deeds)}{steps}{refusal}")
     return list(dict.fromkeys(sentences))
 
 

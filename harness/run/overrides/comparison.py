@@ -37,9 +37,12 @@ def compare_projects(before: Model, after: Model, services: Sequence[Service]) -
             _compare_edited(old, new, edited[name])
         else:
             _compare_keys(old, new, name)
-    new_volumes = {key for service in services for key in service.volumes.values()}
+    new_keys = {
+        "volumes": {mount["source"] for service in services for mount in service.list_mounts()},
+        "configs": {use["source"] for service in services for use in service.list_configs()},
+    }
     for section in SECTIONS:
-        added = new_volumes if section == "volumes" else set()
+        added = new_keys.get(section, set())
         kept = {key: value for key, value in after.get(section, {}).items() if key not in added}
         if kept != before.get(section, {}):
             raise Unwritable(f"with it, Compose would also change the project's {section}")
@@ -53,6 +56,7 @@ def _compare_edited(old: Model, new: Model, service: Service) -> None:
             expected.pop(key, None)
             actual.pop(key, None)
     _compare_mounts(expected.pop("volumes", []), actual.pop("volumes", []), service)
+    _compare_configs(expected.pop("configs", []), actual.pop("configs", []), service)
     _compare_variables(expected.pop("environment", {}), actual.pop("environment", {}), service)
     _merge_into(expected, {key: value for key, value in service.changed.items() if key not in (*COMMAND_KEYS, "environment")})
     _compare_keys(_drop_empty(expected), _drop_empty(actual), service.name)
@@ -121,8 +125,16 @@ def _compare_variables(old: Mapping[str, Any], new: Mapping[str, Any], service: 
     _compare_keys(expected, actual, service.name)
 
 
+def _compare_configs(old: Sequence[Model], new: Sequence[Model], service: Service) -> None:
+    """A new file replaces an earlier one at its path."""
+    added = service.list_configs()
+    kept = [use for use in old if all(use.get("target") != other["target"] for other in added)]
+    if not _is_equivalent("configs", [*kept, *added], list(new)):
+        raise _make_error("configs", service.name)
+
+
 def _compare_mounts(old: Sequence[Model], new: Sequence[Model], service: Service) -> None:
-    """A new file may replace any mount at its path, but a new volume only an anonymous one."""
+    """A new volume may replace only an anonymous one."""
     expected = {posixpath.normpath(mount["target"]): mount for mount in old}
     actual = {posixpath.normpath(mount["target"]): mount for mount in new}
     if len(actual) - len(new) != len(expected) - len(old):
@@ -130,7 +142,7 @@ def _compare_mounts(old: Sequence[Model], new: Sequence[Model], service: Service
     for mount in service.list_mounts():
         target = posixpath.normpath(mount["target"])
         replaced, added = expected.pop(target, {}), actual.pop(target, {})
-        if mount["type"] == "volume" and replaced.get("source"):
+        if replaced.get("source"):
             raise Unwritable(f"the Compose files already mount something at {target} of {service.name}")
         if any(added.get(key) != mount.get(key) for key in ("type", "source", "read_only")):
             raise _make_error("volumes", service.name)

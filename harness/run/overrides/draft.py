@@ -13,33 +13,38 @@ from typing import Any, NamedTuple
 import msgspec
 import yaml
 
+from splitbrain.harness.check.remedies.shared_data import explain_unsafe_change
 from splitbrain.harness.clusters.docker.copies.blueprint import escape_dollars
 from splitbrain.harness.clusters.docker.copies.dependents import list_recreated
 from splitbrain.harness.clusters.docker.launches import ServiceLaunch
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.fix_steps import STEPS_KEY, Step, format_steps
+from splitbrain.harness.core.fix_steps import STEPS_KEY, STEPS_PREFIX, Step, format_steps, format_steps_call, format_unlock
 from splitbrain.harness.core.fixes import Change
 from splitbrain.harness.core.restarts import RESTART_PROGRAM
 from splitbrain.harness.run.overrides.base_backup import guard_base_backup
 from splitbrain.harness.run.overrides.comparison import compare_projects
 from splitbrain.harness.run.overrides.definitions import ComposeFiles
 from splitbrain.harness.run.overrides.documents import read_documents
-from splitbrain.harness.run.overrides.erasure import Loss, Replaced, Storage, count_containers, describe_host_names, describe_losses
+from splitbrain.harness.run.overrides.erasure import Replaced, Storage, check_host_names, count_containers
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.flags import set_by_flags
 from splitbrain.harness.run.overrides.kafka import set_in_kafka
+from splitbrain.harness.run.overrides.lock import Lock
 from splitbrain.harness.run.overrides.nats import set_in_jetstream
 from splitbrain.harness.run.overrides.patroni import set_in_patroni
 from splitbrain.harness.run.overrides.project import Project
+from splitbrain.harness.run.overrides.redis import APPEND_ONLY, adopt_snapshot
 from splitbrain.harness.run.overrides.replacement import check_scale
 from splitbrain.harness.run.overrides.restart_policy import set_restart_policy
-from splitbrain.harness.run.overrides.services import Service, read_service
-from splitbrain.harness.run.overrides.steps import APPEND_ONLY, Applied, list_steps
+from splitbrain.harness.run.overrides.services import Service, make_digest, name_config, read_service
+from splitbrain.harness.run.overrides.steps import Applied, list_steps
 from splitbrain.harness.run.overrides.volumes import mount_volumes
 
 OVERRIDE_FILE = "fix.yaml"
-HEADER = "A Compose override: name it after the project's own files. Its paths are relative to the project's folder."
-STEPS_HEADER = "To apply it to a project with data, run these steps in the folder where you ran Splitbrain:"
+HEADER = "A Compose override: name it after the project's own files."
+LOCKED = f"Compose refuses {OVERRIDE_FILE} until you have run its steps, which prepare a running project for the new containers"
+STEPS_HEADER = "To apply it to a running project, run this in the folder where you ran Splitbrain. It runs the steps below."
+UNLOCK_HEADER = "Only where the project has no containers and no data yet, this and a plain `up` are enough:"
 
 
 class Edit(NamedTuple):
@@ -59,12 +64,12 @@ class EditedFix(NamedTuple):
 
 
 class Draft(NamedTuple):
-    """An override that has passed the check. `files` are the paths and contents of those that it mounts."""
+    """An override that has passed the check. `steps_command` runs its steps."""
 
     text: str
-    files: dict[Path, str]
     cautions: list[str]
     steps: list[Step]
+    steps_command: str
 
 
 class _Dumper(yaml.SafeDumper):  # type: ignore[misc]
@@ -79,35 +84,46 @@ class _Dumper(yaml.SafeDumper):  # type: ignore[misc]
 
 def make_draft(folder: Path, project: Project, storage: Storage, fixes: Sequence[EditedFix]) -> Draft:
     """Return the override with all these fixes, for a file in this folder. Raise Unwritable unless it does just what they intend."""
-    services = _edit_services(folder, project, [edit for fix in fixes for edit in fix.edits])
-    for service in services.values():
-        project.enable(service.name, service.written.get("profiles") or ())
+    services = _edit_services(project, storage, [edit for fix in fixes for edit in fix.edits])
     if project.name:  # a copy was started from the files
         check_scale(project, storage.containers)
     recreated = list_recreated(project.compose, project.model["services"], services)
-    containers = {name: count_containers(project.model, storage, name) for name in recreated}
+    if why := explain_unsafe_change(storage.subjects, recreated, [setting for fix in fixes for setting in fix.change.settings]):
+        raise Unwritable(why)
     append_only = {edit.service for fix in fixes for edit in fix.edits if APPEND_ONLY in edit.change.settings}
-    losses: list[Loss] = []
-    for name in recreated:
-        new_volumes = list(map(posixpath.normpath, services[name].volumes)) if name in services else []
-        settings = project.model["services"].get(name, {})
-        losses += storage.list_losses(Replaced(name, settings, containers[name], new_volumes, name in append_only))
-    changes = [Applied(fix.change, [(services[edit.service], containers[edit.service]) for edit in fix.edits]) for fix in fixes]
-    steps = list_steps(changes, losses, recreated)
-    cautions = [*describe_host_names(storage, recreated, OVERRIDE_FILE), *describe_losses(losses, OVERRIDE_FILE)]
+    replaced = [_describe_replaced(project, storage, name, services.get(name), name in append_only) for name in recreated]
+    check_host_names(storage, replaced)
+    changes = [Applied(fix.change, [services[edit.service] for edit in fix.edits]) for fix in fixes]
+    lock = Lock(make_digest(str(folder.resolve())), project.name or project.model["name"])
+    steps = list_steps(changes, replaced, storage, lock.step)
+    cautions = [step.says for step in steps if step.kind == "confirm"]
+    if lock.step in steps:
+        cautions.insert(0, LOCKED)
+        for service in services.values():
+            service.lock = lock
     cautions += dict.fromkeys(fix.change.caution for fix in fixes if fix.change.caution)
 
     comments = [HEADER, *(f"Caution: {caution}." for caution in cautions)]
     comments += [f"Fix: {action}." for action in dict.fromkeys(fix.action for fix in fixes)]
-    comments.append(f"It recreates the containers of {', '.join(recreated)}, which lose whatever they have written outside volumes.")
+    comments.append(f"It recreates the containers of {', '.join(recreated)}.")
+    compose = project.list_words(folder / OVERRIDE_FILE)
+    steps_command = format_steps_call(os.path.relpath(folder / OVERRIDE_FILE)) if steps else ""
     if steps:
-        comments += [STEPS_HEADER, *(f"  {line}" for line in format_steps(steps, project.list_words(folder / OVERRIDE_FILE)))]
+        comments += [STEPS_HEADER, f"  {steps_command}"]
+    if lock.step in steps:
+        comments += [UNLOCK_HEADER, f"  {format_unlock(lock.step, compose)}"]
     header = "".join(f"# {' '.join(comment.splitlines())}\n" for comment in comments)
-    text = header + _format_document(project, services, steps)
+    script = "".join(f"{STEPS_PREFIX}{line}\n" for line in format_steps(steps, compose))
+    text = header + _format_document(project, services) + script + _format_stored_steps(steps)
     with _explain_errors("the project"):
         compare_projects(project.model, project.resolve_with(text), list(services.values()))
-    files = {Path(service.binds[target]): content for service in services.values() for target, content in service.files.items()}
-    return Draft(text, files, cautions, steps)
+    return Draft(text, cautions, steps, steps_command)
+
+
+def _describe_replaced(project: Project, storage: Storage, name: str, edited: Service | None, gets_append_only_file: bool) -> Replaced:
+    new_volumes = list(map(posixpath.normpath, edited.volumes)) if edited else []
+    settings, containers = project.model["services"].get(name, {}), count_containers(project.model, storage, name)
+    return Replaced(name, settings, containers, new_volumes, gets_append_only_file, list(edited.configs) if edited else [])
 
 
 @contextlib.contextmanager
@@ -121,7 +137,7 @@ def _explain_errors(subject: str) -> Iterator[None]:
         raise Unwritable(f"the configuration of {subject} has a form that Splitbrain cannot edit") from error
 
 
-def _edit_services(folder: Path, project: Project, edits: Sequence[Edit]) -> dict[str, Service]:
+def _edit_services(project: Project, storage: Storage, edits: Sequence[Edit]) -> dict[str, Service]:
     """Return the services with all these edits."""
     with _explain_errors("the project"):
         files = ComposeFiles(project)
@@ -135,9 +151,11 @@ def _edit_services(folder: Path, project: Project, edits: Sequence[Edit]) -> dic
         with _explain_errors(name):
             taken_volumes = files.list_volumes().union(*(other.volumes.values() for other in services.values()))
             service = services[name] = read_service(name, project, files, launches.get(name, ServiceLaunch(name)))
+            project.enable(name, service.written.get("profiles") or ())
             for program, assignments in settings.items():
                 _configure(service, program, list(dict.fromkeys(assignments)), taken_volumes)
-        service.place_files(folder)
+            if APPEND_ONLY in settings.get("redis", ()):
+                adopt_snapshot(service, min(storage.list_folders(name), key=len, default=".").removesuffix("/appendonlydir"))
     return services
 
 
@@ -158,28 +176,31 @@ def _configure(service: Service, program: str, settings: Sequence[str], taken_vo
         set_by_flags(service, program, settings)
 
 
-def _format_document(project: Project, services: Mapping[str, Service], steps: Sequence[Step]) -> str:
+def _format_document(project: Project, services: Mapping[str, Service]) -> str:
     document: dict[str, Any] = {}
     for first in read_documents(Path(project.source.files[0]))[:1]:
         if version := first.get("version"):  # Compose 1 wants the same in all files
             document["version"] = version
     document["services"] = {name: _format_service(service) for name, service in services.items()}
-    if volumes := [key for service in services.values() for key in service.volumes.values()]:
-        document["volumes"] = {key: {} for key in volumes}
-    text = yaml.dump(document, Dumper=_Dumper, sort_keys=False, width=math.inf, allow_unicode=True)
-    if steps:  # one line each, since the comments show them to people
-        text += f"{STEPS_KEY}:\n" + "".join(f"- {escape_dollars(msgspec.json.encode(step).decode())}\n" for step in steps)
-    return str(text)
+    volumes: dict[str, Any] = {key: {} for service in services.values() for key in service.volumes.values()}
+    volumes |= {service.lock.key: service.lock.definition for service in services.values() if service.lock}
+    configs = {name_config(text): {"content": escape_dollars(text)} for service in services.values() for text in service.configs.values()}
+    document |= {section: keys for section, keys in (("volumes", volumes), ("configs", configs)) if keys}
+    return str(yaml.dump(document, Dumper=_Dumper, sort_keys=False, width=math.inf, allow_unicode=True))
+
+
+def _format_stored_steps(steps: Sequence[Step]) -> str:
+    """Return the steps for `--apply`. One line each will do, since the comments show them to people."""
+    lines = [f"- {escape_dollars(msgspec.json.encode(step).decode())}\n" for step in steps]
+    return f"{STEPS_KEY}:\n{''.join(lines)}" if steps else ""
 
 
 def _format_service(service: Service) -> dict[str, Any]:
-    mounts = [_format_mount(mount, service.project.source.folder) for mount in service.list_mounts()]
-    return service.changed | {"volumes": mounts} if mounts else service.changed
+    lists: dict[str, Any] = {"volumes": list(map(_format_mount, service.list_mounts())), "configs": service.list_configs()}
+    return service.changed | {key: entries for key, entries in lists.items() if entries}
 
 
-def _format_mount(mount: dict[str, Any], folder: str) -> str | dict[str, Any]:
-    if mount["type"] == "bind":
-        return mount | {"source": f"./{os.path.relpath(mount['source'], escape_dollars(folder))}"}
+def _format_mount(mount: dict[str, Any]) -> str | dict[str, Any]:
     # With a target such as `/data/`, only the short syntax replaces the user's mount in all versions of Compose.
     if mount["target"] != posixpath.normpath(mount["target"]):
         return f"{mount['source']}:{mount['target']}"

@@ -14,22 +14,19 @@ from splitbrain.harness.clusters.attached.data_folders import SHARED_FOLDER, is_
 from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.disks_folders import get_target, list_tmpfs_points
 from splitbrain.harness.clusters.docker.copies.networks import count_replicas
-from splitbrain.harness.clusters.docker.launches import LAUNCHES_EVENT, ServiceLaunch
+from splitbrain.harness.clusters.docker.launches import LAUNCHES_EVENT, NATS_SERVER, ServiceLaunch
+from splitbrain.harness.run.overrides.errors import Unwritable
 
 Events = Mapping[str, Mapping[str, Any]]  # the last one of each name
-IN_LAYER = "{folder} is in no volume, and the container is recreated"
-IN_TMPFS = "{folder} is in a tmpfs, and the container is recreated"
-IN_MEMORY = "the data is only in memory, and the container is recreated"
+IN_LAYER = "{folder} is in no volume"
+IN_TMPFS = "{folder} is in a tmpfs"
+IN_MEMORY = "the data is only in memory"
+MEMORY_STREAMS = "streams may be only in memory"
 NEW_VOLUME = "the new volume at {folder} starts empty"
-IGNORED_SNAPSHOT = "Redis ignores its snapshot if a restart turns appendonly on"
 DETACHED = "the anonymous volume at {folder} is not handed on if the container is removed first"
-FOLLOW_STEPS = "Follow the steps instead, which keep the data"
-DUMP_FIRST = "No step keeps this data: dump it with the server's own tools first, and load it afterwards"
-
 HOST_NAMED_DATA = (
-    "Applying {file} can cut {services} off from existing data or replication logs: they are named after the host name, which changes "
-    "with the container. First set `hostname:` in your file to the present one, which `docker inspect -f '{{{{.Config.Hostname}}}}' "
-    "CONTAINER` prints, but run no `up` yet"
+    "{service} names its data or its logs after the host name, which would change with the container; first set `hostname:` to the "
+    "present one, which `docker inspect -f '{{{{.Config.Hostname}}}}' CONTAINER` prints, and run Splitbrain again before any `up`"
 )
 
 
@@ -41,17 +38,14 @@ class Replaced(NamedTuple):
     containers: int
     new_volumes: Collection[str] = ()
     gets_append_only_file: bool = False
+    new_files: Collection[str] = ()
 
 
 class Loss(NamedTuple):
-    """Data that a plain `up` would lose. `cause` is a clause. `saved_path` is the folder that the steps copy, if they copy one.
-
-    There is no `cause` if the steps copy a folder only because they would lose it themselves otherwise.
-    """
+    """Data that a plain `up` would lose. `cause` is a clause. `saved_path` is the folder that the steps copy, or "" if they cannot."""
 
     service: str
     cause: str
-    is_avoidable: bool
     saved_path: str = ""
 
 
@@ -61,7 +55,8 @@ class Storage:
     def __init__(self, runs: Iterable[Events]) -> None:
         self.containers: dict[str, int] = {}
         self.named_by_host: set[str] = set()
-        self._launches: dict[str, ServiceLaunch] = {}
+        self.subjects: list[Mapping[str, Any]] = []
+        self.launches: dict[str, ServiceLaunch] = {}
         self._added: dict[str, Mapping[str, Sequence[str]]] = {}  # the volumes that only the copy has, with the folders guessed for them
         self._observed: dict[str, set[str]] = {}
         self._without_data: set[str] = set()
@@ -72,9 +67,10 @@ class Storage:
     def _add_run(self, events: Events) -> None:
         launches = read_launches(events).values()
         self.containers |= Counter(launch.service for launch in launches)
-        self._launches |= {launch.service: launch for launch in launches}
+        self.launches |= {launch.service: launch for launch in launches}
         self._added |= events.get("copy", {}).get("added_volumes", {})
         subject = events.get("subject", {})
+        self.subjects.append(subject)
         self.named_by_host.update(subject.get("named_by_host", ()))
         for service, folders in subject.get("data_folders", {}).items():
             if service not in subject["with_data"]:
@@ -87,16 +83,15 @@ class Storage:
     def list_losses(self, service: Replaced) -> Iterator[Loss]:
         """Yield what a service loses."""
         name, new_volumes = service.name, service.new_volumes
-        if service.gets_append_only_file:
-            yield Loss(name, IN_MEMORY if name in self._in_memory else IGNORED_SNAPSHOT, True)
-        elif name in self._in_memory:
-            yield Loss(name, IN_MEMORY, False)
+        if name in self._in_memory and not service.gets_append_only_file:
+            yield Loss(name, IN_MEMORY)
             return
-        added, mounts, folders = self._added.get(name, {}), self._list_mounts(service), self._list_folders(name)
+        if name in self.launches and self.launches[name].server == NATS_SERVER:  # each stream's client chooses its storage
+            yield Loss(name, MEMORY_STREAMS)
+        added, mounts, folders = self._added.get(name, {}), self._list_mounts(service), self.list_folders(name)
 
         def plan_copy(cause: str, outermost: str, folder: str) -> Loss:
-            path = _choose_saved_path(service, outermost, folder, mounts)
-            return Loss(name, cause, bool(path), path)
+            return Loss(name, cause, _choose_saved_path(service, outermost, folder, [*mounts, *service.new_files]))
 
         def list_folders_in(point: str) -> list[str]:
             return [folder for folder in folders if is_within(folder, point)]
@@ -106,22 +101,26 @@ class Storage:
                 yield plan_copy(NEW_VOLUME.format(folder=point), point, folder)
         for point in self._list_detached(service):
             for folder in list_folders_in(point) or [point]:
-                path = _choose_saved_path(service, point, folder, mounts)
-                yield Loss(name, "", True, path) if path else Loss(name, DETACHED.format(folder=point), False)
+                yield plan_copy(DETACHED.format(folder=point), point, folder)
         for folder in folders:
             point = max((point for point in (*mounts, *added, *new_volumes) if is_within(folder, point)), key=len, default="")
             if point in new_volumes:
                 continue
             if mounts.get(point):
-                yield Loss(name, IN_TMPFS.format(folder=folder), False)
+                yield Loss(name, IN_TMPFS.format(folder=folder))
             elif point not in mounts:
                 yield plan_copy(IN_LAYER.format(folder=folder), point or _find_outermost(folder), folder)
+
+    def may_have_other_files(self, service: Replaced) -> bool:
+        """Return whether a service may keep data outside volumes in folders that no run has seen, as an application its uploads."""
+        is_known = bool(self._observed.get(service.name)) or service.name in self._without_data
+        return not (is_known or service.name in self._in_memory or service.settings.get("read_only"))
 
     def _list_mounts(self, service: Replaced) -> dict[str, bool]:
         """Return mount point -> whether it is in memory, in the original. Only the files tell that of a service that is no node."""
         mounts = {get_target(mount): mount["type"] == "tmpfs" for mount in service.settings.get("volumes", ())}
         mounts |= dict.fromkeys(list_tmpfs_points(service.settings), True)
-        if launch := self._launches.get(service.name):
+        if launch := self.launches.get(service.name):
             mounts |= launch.mounts
         return {point: is_tmpfs for point, is_tmpfs in mounts.items() if point not in self._added.get(service.name, ())}
 
@@ -129,7 +128,7 @@ class Storage:
         """Return the points of the anonymous volumes that stay behind, since the steps remove a container that gets a new volume."""
         if not service.new_volumes:
             return []
-        points = set(self._launches[service.name].image_volumes).difference(list_tmpfs_points(service.settings))
+        points = set(self.launches[service.name].image_volumes).difference(list_tmpfs_points(service.settings))
         for mount in service.settings.get("volumes", ()):
             if mount["type"] == "volume" and not mount.get("source"):
                 points.add(get_target(mount))
@@ -137,7 +136,8 @@ class Storage:
                 points.discard(get_target(mount))
         return sorted(points.difference(service.new_volumes))
 
-    def _list_folders(self, service: str) -> list[str]:
+    def list_folders(self, service: str) -> list[str]:
+        """Return the folders in which a service was seen to keep its data, or else those that a copy has guessed."""
         if self._observed.get(service):
             return sorted(self._observed[service])
         if service in self._without_data:
@@ -177,22 +177,16 @@ def count_containers(model: Model, storage: Storage, service: str) -> int:
     return storage.containers.get(service) or count_replicas(model["services"].get(service, {}))
 
 
-def describe_host_names(storage: Storage, recreated: Sequence[str], file: str) -> list[str]:
-    """Return the caution about the services whose new containers would look for their data under another name, if there are any."""
-    services = [name for name in recreated if name in storage.named_by_host]
-    return [HOST_NAMED_DATA.format(file=file, services=", ".join(services))] if services else []
+def check_host_names(storage: Storage, replaced: Sequence[Replaced]) -> None:
+    """Raise Unwritable if a new container would look for its data under another name. A copy does not know the original's."""
+    for service in replaced:
+        if service.name in storage.named_by_host and not service.settings.get("hostname"):
+            raise Unwritable(HOST_NAMED_DATA.format(service=service.name))
 
 
-def describe_losses(losses: Sequence[Loss], file: str) -> list[str]:
-    """Return the cautions, first for the data that no step keeps."""
-    cautions = []
-    for is_avoidable, advice in ((False, DUMP_FIRST), (True, FOLLOW_STEPS)):
-        services_by_cause: dict[str, list[str]] = {}
-        for loss in losses:
-            if loss.cause and loss.is_avoidable == is_avoidable and loss.service not in services_by_cause.get(loss.cause, ()):
-                services_by_cause.setdefault(loss.cause, []).append(loss.service)
-        if services_by_cause:
-            causes = "; ".join(f"in {', '.join(services)}, {cause}" for cause, services in services_by_cause.items())
-            how = " with a plain `up`" if is_avoidable else ""
-            cautions.append(f"Applying {file}{how} erases existing data: {causes}. {advice}")
-    return cautions
+def describe_losses(losses: Iterable[Loss]) -> str:
+    """Return the causes of these losses, each with its services."""
+    services_by_cause: dict[str, dict[str, None]] = {}
+    for loss in losses:
+        services_by_cause.setdefault(loss.cause, {})[loss.service] = None
+    return "; ".join(f"in {', '.join(services)}, {cause}" for cause, services in services_by_cause.items())

@@ -61,12 +61,17 @@ def _name_variable(service: Service, setting: str) -> str:
 
 
 def list_stored_settings_steps(services: Sequence[Service], settings: Sequence[str]) -> Iterator[Step]:
-    """Yield the steps that change an existing cluster. If the brokers need a login, there are none, and the fix's caution must do."""
-    broker = next((service for service in services if _find_plaintext_address(service)), None)
+    """Yield the steps that change an existing cluster. Without tools, or if the brokers need a login, the user has to do that."""
     minimum = next((setting for setting in settings if setting.startswith(f"{STORED_SETTING}=")), "")
-    if broker is None or not minimum:
+    if not minimum:
         return
-    environment = ("env", "JMX_PORT=", "KAFKA_OPTS=")  # a tool would open the ports of the server's monitors
+    says = f"Give each partition three replicas with kafka-reassign-partitions.sh, and then set {minimum} with kafka-configs.sh"
+    by_hand = Step("confirm", f"{says}. No step can do that here", tuple(dict.fromkeys(service.name for service in services)))
+    broker = next((service for service in services if service.launch.has_tools and _find_plaintext_address(service)), None)
+    if broker is None:
+        yield by_hand
+        return
+    environment = ("env", "JMX_PORT=", "KAFKA_OPTS=", "KAFKA_JMX_OPTS=")  # a tool would open the ports of the server's monitors
 
     def name_tool(name: str) -> tuple[str, ...]:
         return IMAGES[broker.launch.config_path].tool.format(name), "--bootstrap-server", _find_plaintext_address(broker)
@@ -78,7 +83,8 @@ def list_stored_settings_steps(services: Sequence[Service], settings: Sequence[s
         says = "Give each existing partition three replicas, and wait until they have its records. The brokers need the space for that"
         yield Step("exec", says, (broker.name,), (*environment, "sh", "-c", script))
     elif any(setting.endswith(f"replication.factor={REPLICAS}") for setting in settings):
-        return  # the higher minimum could stop the topics that nothing has extended
+        yield by_hand  # the higher minimum could stop the topics that nothing has extended
+        return
     arguments = (*environment, *name_tool("configs"), "--entity-type", "brokers", "--entity-default", "--alter", "--add-config", minimum)
     yield Step("exec", f"Set {minimum} in the configuration that the cluster has stored", (broker.name,), arguments)
 

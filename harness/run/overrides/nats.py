@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Sequence
 
 from splitbrain.harness.run.overrides.flags import add_flags
-from splitbrain.harness.run.overrides.services import Service, name_file
+from splitbrain.harness.run.overrides.preludes import WRITABLE_FOLDER, add_config, add_prelude, can_write_files, format_writing
+from splitbrain.harness.run.overrides.services import Service, make_digest
 
 # NATS's parser tells keys apart by their case, but the server does not.
-ADDED_BLOCK = """include ".{path}"
+ADDED_BLOCK = """include "{path}"
 
 # A block with the same spelling would replace the included one. This one adds to it.
 JetSTREAM"""
@@ -16,10 +18,14 @@ JetSTREAM"""
 
 def set_in_jetstream(service: Service, settings: Sequence[str]) -> None:
     """Give JetStream these settings, each as NAME=VALUE."""
-    path = service.launch.config_path
-    block = ADDED_BLOCK.format(path=path) if path else "jetstream"
+    has_prelude = can_write_files(service)  # the official image has no shell, unlike its variant for Alpine
+    folder, path = WRITABLE_FOLDER if has_prelude else "/", service.launch.config_path
+    block = ADDED_BLOCK.format(path=posixpath.relpath(path, folder)) if path else "jetstream"  # NATS takes no absolute path there
     lines = "".join(f"  {setting.replace('=', ': ', 1)}\n" for setting in settings)
     content = f"{block} {{\n{lines}}}\n"
-    target = f"/{name_file(content, '.conf')}"  # an included path is always relative to the file's folder
+    target = posixpath.join(folder, f"fix-{make_digest(content)}.conf")
     add_flags(service, "nats", f"--config {target}")
-    service.files[target] = content
+    if has_prelude:
+        add_prelude(service, format_writing(target, content))
+    else:
+        add_config(service, target, content)

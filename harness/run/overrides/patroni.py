@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import posixpath
 import re
+import shlex
 from collections.abc import Sequence
-from pathlib import Path, PurePosixPath
 
 import yaml
 
-from splitbrain.harness.clusters.docker.copies.binds import list_binds
+from splitbrain.harness.clusters.docker.launches import UNREADABLE
 from splitbrain.harness.core.written_secrets import has_written_secret
 from splitbrain.harness.run.overrides.errors import Unwritable
+from splitbrain.harness.run.overrides.preludes import WRITABLE_FOLDER, add_config, add_prelude, can_write_files, format_writing
 from splitbrain.harness.run.overrides.scripts import set_command
-from splitbrain.harness.run.overrides.services import Insertion, Service, name_file
+from splitbrain.harness.run.overrides.services import Insertion, Service, make_digest
 
-FOLDER = "/etc/patroni-fix"
+FOLDER = f"{WRITABLE_FOLDER}/patroni-fix"
 SPILO_VARIABLE, PATRONI_VARIABLE = "SPILO_CONFIGURATION", "PATRONI_CONFIGURATION"
 
 
@@ -27,13 +28,18 @@ def set_in_patroni(service: Service, settings: Sequence[str]) -> None:
         if has_written_secret(value) or "$" in value:  # rewriting the YAML could change how an expanded value is quoted
             raise Unwritable(f"{variable} of {service.name} has a password or a variable, so it must be changed in place")
         service.edit_variable(variable, lambda text: _patch(text, settings))
+    elif not launch.config_path:
+        raise Unwritable(f"Patroni's configuration was not found in {service.name}")
+    elif launch.config_path == FOLDER:  # an earlier override has done that
+        add_prelude(service, _format_addition(settings))
+    elif _start_with_folder(service):
+        link = shlex.join(["ln", "-sf", launch.config_path, f"{FOLDER}/patroni.yml"])
+        add_prelude(service, f"{_format_addition(settings)}{link}\n")
     elif launch.config_text and not has_written_secret(launch.config_text):
-        service.files[launch.config_path] = _patch(launch.config_text, settings)
+        add_config(service, launch.config_path, _patch(launch.config_text, settings))
     else:
-        if launch.config_path != FOLDER:  # otherwise an earlier override has done this
-            _move_into_folder(service)
-        content = _patch("", settings)
-        service.files[f"{FOLDER}/with-{name_file(content, '.yml')}"] = content
+        obstacle = launch.config_obstacle or "has a password"
+        raise Unwritable(f"{posixpath.basename(launch.config_path)} in {service.name} {obstacle}, so it must be changed in place")
 
 
 def _find_variable(service: Service) -> str:
@@ -58,29 +64,21 @@ def _patch(text: str, settings: Sequence[str]) -> str:
     return str(yaml.safe_dump(config, sort_keys=False))
 
 
-def _move_into_folder(service: Service) -> None:
-    """Start Patroni with a folder that has the user's own file, since that cannot be copied."""
+def _format_addition(settings: Sequence[str]) -> str:
+    content = _patch("", settings)
+    return format_writing(f"{FOLDER}/with-fix-{make_digest(content)}.yml", content)
+
+
+def _start_with_folder(service: Service) -> bool:
+    """Give Patroni FOLDER in place of the user's file, and return whether that was possible."""
     path = service.launch.config_path
-    if not path:
-        raise Unwritable(f"Patroni's configuration was not found in {service.name}")
+    if not can_write_files(service) or service.launch.config_obstacle == UNREADABLE:
+        return False
     call = re.compile(rf"(^|patroni(?:\.py)?\s+){re.escape(path)}(?![\w./-])")
     for key in ("command", "entrypoint"):
         command = service.get_command(key)
         moved = call.sub(rf"\1{FOLDER}", command) if isinstance(command, str) else [call.sub(rf"\1{FOLDER}", word) for word in command]
-        if moved != command and (file := _find_host_file(service, PurePosixPath(path))):
+        if moved != command:
             set_command(service, key, moved, [Insertion(FOLDER, path)])
-            service.binds[f"{FOLDER}/patroni.yml"] = file
-            return
-    obstacle = service.launch.config_obstacle or "has a password"
-    raise Unwritable(f"{posixpath.basename(path)} in {service.name} {obstacle}, so it must be changed in place")
-
-
-def _find_host_file(service: Service, path: PurePosixPath) -> str:
-    """Return the user's file that is mounted at this path, or ""."""
-    binds = [bind for bind in list_binds(service.project.model) if bind.service == service.name]
-    covering = [bind for bind in binds if path.is_relative_to(bind.mount["target"])]
-    if not covering:
-        return ""
-    innermost = max(covering, key=lambda bind: len(bind.mount["target"]))
-    file = Path(innermost.path, path.relative_to(innermost.mount["target"]))
-    return str(file) if file.is_file() else ""
+            return True
+    return False

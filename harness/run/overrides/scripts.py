@@ -14,6 +14,7 @@ from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.services import OWN_VARIABLES, Command, Insertion, Service
 
 SHELLS = ("sh", "bash", "ash", "dash")
+PRELUDE = "fix-prelude"  # the name in `sh -c SCRIPT NAME` of a shell that an override has added, and that runs its further arguments
 TOKEN = re.compile(
     r"""(?P<ignored>\\\n|\#.*)
       | (?P<redirection>\d*[<>]+&?[ ]*[^\s;&|()]*)
@@ -58,7 +59,9 @@ def strip_wrappers(words: Sequence[str]) -> list[str]:
     at = 0
     while at < len(words):
         name = posixpath.basename(words[at])
-        if name in SWITCHES_USER:
+        if name in SHELLS and PRELUDE in words[at + 3 : at + 4]:
+            at += 4
+        elif name in SWITCHES_USER:
             at += 2
         elif HAS_OWN_OPTIONS.fullmatch(name):
             at += 1

@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import hashlib
-import os
-import posixpath
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any, NamedTuple
 
-from splitbrain.harness.clusters.docker.copies.blueprint import escape_dollars, unescape_dollars
+from splitbrain.harness.clusters.docker.copies.blueprint import Model, escape_dollars, unescape_dollars
 from splitbrain.harness.clusters.docker.launches import ServiceLaunch
 from splitbrain.harness.core.written_secrets import has_written_secret
 from splitbrain.harness.run.overrides.definitions import ComposeFiles, Definition
 from splitbrain.harness.run.overrides.documents import Replacement
 from splitbrain.harness.run.overrides.errors import Unwritable
+from splitbrain.harness.run.overrides.lock import Lock
 from splitbrain.harness.run.overrides.project import Project
 
 Command = str | list[str]
@@ -37,9 +35,9 @@ class Service:
     written     the entry point, command, environment, volumes and profiles in the user's files
     scoped      the keys and environment variables among these that are from a file with variables of its own
     changed     the keys of the override, except mounts
-    files       path in the container -> the content of a new file
-    binds       path in the container -> a file of the user's, or one of `files` once that has its place
+    configs     path in the container -> the content of a file that Compose puts there
     volumes     path in the container -> the key of a new named volume
+    lock        that of the override, if it has one
     insertions, variable_edits  what the changes to its commands and its environment are meant to do
     """
 
@@ -49,11 +47,16 @@ class Service:
     written: dict[str, Any]
     scoped: set[str]
     changed: dict[str, Any] = field(default_factory=dict)
-    files: dict[str, str] = field(default_factory=dict)
-    binds: dict[str, str] = field(default_factory=dict)
+    configs: dict[str, str] = field(default_factory=dict)
     volumes: dict[str, str] = field(default_factory=dict)
+    lock: Lock | None = None
     insertions: list[Insertion] = field(default_factory=list)
     variable_edits: list[tuple[str, Callable[[str], str]]] = field(default_factory=list)
+
+    @property
+    def settings(self) -> Model:
+        """The resolved settings, without the override. They may have secrets."""
+        return dict(self.project.model["services"].get(self.name, {}))
 
     def get_command(self, key: str) -> Command:
         """Return the effective "entrypoint" or "command"."""
@@ -77,7 +80,7 @@ class Service:
 
     def resolve_variable(self, name: str) -> str:
         """Return the value that Compose gives an environment variable, or "". It may be a secret."""
-        variables = self.project.model["services"].get(self.name, {}).get("environment", {})
+        variables = self.settings.get("environment", {})
         return unescape_dollars(str(variables.get(name) or ""))
 
     def set_variable(self, name: str, value: str) -> None:
@@ -95,18 +98,14 @@ class Service:
         self.changed.setdefault("environment", {})[name] = edit(value)
         self.variable_edits.append((name, edit))
 
-    def place_files(self, folder: Path) -> None:
-        """Give each new file its path in this folder."""
-        for target, content in self.files.items():
-            self.binds[target] = os.path.abspath(folder / name_file(content, posixpath.splitext(target)[1]))
-
     def list_mounts(self) -> list[dict[str, Any]]:
         """Return the new mounts, as Compose should resolve them."""
-        binds = [
-            {"type": "bind", "source": escape_dollars(path), "target": escape_dollars(target), "read_only": True}
-            for target, path in self.binds.items()
-        ]
-        return binds + [{"type": "volume", "source": key, "target": escape_dollars(target)} for target, key in self.volumes.items()]
+        mounts = [{"type": "volume", "source": key, "target": escape_dollars(target)} for target, key in self.volumes.items()]
+        return [*mounts, self.lock.mount] if self.lock else mounts
+
+    def list_configs(self) -> list[dict[str, str]]:
+        """Return the new entries of the key `configs`."""
+        return [{"source": name_config(content), "target": escape_dollars(target)} for target, content in self.configs.items()]
 
 
 def select_command(keys: dict[str, Any], key: str, launch: ServiceLaunch) -> Command | None:
@@ -122,9 +121,14 @@ def select_command(keys: dict[str, Any], key: str, launch: ServiceLaunch) -> Com
     return list(map(escape_dollars, from_image))
 
 
-def name_file(content: str, suffix: str) -> str:
-    """Return a name that no other content has, so that services share equal files, and those of an earlier override stay mounted."""
-    return f"fix-{hashlib.sha256(content.encode()).hexdigest()[:8]}{suffix}"
+def make_digest(content: str) -> str:
+    """Return a part of a name that no other content has, so that an override does not replace what an earlier one has added."""
+    return hashlib.sha256(content.encode()).hexdigest()[:8]
+
+
+def name_config(content: str) -> str:
+    """Return the key of a file under the top-level `configs`."""
+    return f"fix-{make_digest(content)}"
 
 
 def read_service(name: str, project: Project, files: ComposeFiles, launch: ServiceLaunch) -> Service:

@@ -1,73 +1,66 @@
-"""Lists the steps that apply an override to a project with data, where a plain `up` would lose some, or leave a setting as it was."""
+"""Lists the steps that apply an override to a project with data, where a plain `up` could lose some, or leave a setting as it was."""
 
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.clusters.attached.data_folders import is_within
-from splitbrain.harness.core.fix_steps import REDIS_PASSWORD, Step
+from splitbrain.harness.core.fix_steps import Step
 from splitbrain.harness.core.fixes import Change
-from splitbrain.harness.run.overrides import kafka
-from splitbrain.harness.run.overrides.erasure import Loss
+from splitbrain.harness.run.overrides import kafka, redis
+from splitbrain.harness.run.overrides.erasure import Loss, Replaced, Storage, describe_losses
 from splitbrain.harness.run.overrides.services import Service
 
-APPEND_ONLY = "appendonly=yes"
-AWAIT_REWRITE = (
-    'while {info} | grep -Eq "^aof_rewrite_(in_progress|scheduled):1"; do sleep 1; done; '
-    '{info} | grep -Ec "^aof_(enabled:1|last_bgrewrite_status:ok)" | grep -qx 2 || {{ echo "the file was not written"; exit 1; }}'
-)
 FSYNC = ("fsync=on", "postgresql.parameters.fsync=on")
 STORED_BY_PATRONI = "bootstrap.dcs."
 UP = Step("up", "Start the project. From now on, name the override in each Compose command, or move its settings into your own file")
 
 
 class Applied(NamedTuple):
-    """A change, and the services that get it, each with its number of containers."""
+    """A change, and the services that get it."""
 
     change: Change
-    services: Sequence[tuple[Service, int]]
+    services: Sequence[Service]
 
 
-def list_steps(changes: Sequence[Applied], losses: Sequence[Loss], recreated: Sequence[str]) -> list[Step]:
-    """Return the steps in their order, or none if a plain `up` is enough."""
-    before = [step for applied in changes for step in _prepare_servers(applied)]
+def list_steps(changes: Sequence[Applied], replaced: Sequence[Replaced], storage: Storage, unlock: Step) -> list[Step]:
+    """Return the steps in their order, or none if a plain `up` is enough. They have `unlock` if anything must precede the `up`."""
+    losses = [loss for service in replaced for loss in storage.list_losses(service)]
+    with_redis = {service.name for applied in changes if applied.change.program == "redis" for service in applied.services}
+    with_redis |= {name for name, launch in storage.launches.items() if launch.server in redis.SERVERS}
+    servers = [service for service in replaced if service.name in with_redis]
+    before = list(_ask_for_dumps(losses))
+    before += [step for server in servers for step in redis.list_checks(storage.launches[server.name], server.containers)]
+    for server in servers:
+        if server.gets_append_only_file:
+            before += redis.list_rewrites(storage.launches[server.name], server.containers)
+    before += [step for applied in changes for step in _change_stored_settings(applied)]
+    before.sort(key=lambda step: step.kind != "confirm")  # until then, nothing is changed
+    saves, restores = _move_data(losses, replaced)
+    saves += [step for service in replaced if storage.may_have_other_files(service) for step in _keep_files(service)]
+    if saves or restores:
+        before += [Step("stop", "Stop the services, so that their files are complete", tuple(each.name for each in replaced)), *saves]
     after = [step for applied in changes for step in _sync_disks(applied)]
-    with_new_volumes = [service.name for applied in changes for service, _ in applied.services if service.volumes]
-    moves = _move_data(losses, recreated, with_new_volumes)
-    if not (before or moves or after):
-        return []
-    return list(dict.fromkeys([*before, *moves, UP, *after]))
+    if before:
+        return list(dict.fromkeys([*before, unlock, *restores, UP, *after]))
+    return list(dict.fromkeys([UP, *after])) if after else []
 
 
-def _prepare_servers(applied: Applied) -> Iterator[Step]:
-    """Yield what the servers must be told while they still run."""
+def _ask_for_dumps(losses: Sequence[Loss]) -> Iterator[Step]:
+    if unsaved := [loss for loss in losses if not loss.saved_path]:
+        says = f"No step can keep this: {describe_losses(unsaved)}. Dump what you need of it, and load that afterwards"
+        yield Step("confirm", says, tuple(dict.fromkeys(loss.service for loss in unsaved)))
+
+
+def _change_stored_settings(applied: Applied) -> Iterator[Step]:
+    """Yield the steps for a cluster that has stored its settings, and ignores those in its files."""
     change = applied.change
-    if change.program == "redis" and APPEND_ONLY in change.settings:
-        for service, containers in applied.services:
-            for index in range(1, containers + 1):
-                yield from _start_append_only_file(service, index)
-    elif change.program == "patroni":
-        yield from _edit_stored_config(applied.services[0][0], change.settings)
+    if change.program == "patroni":
+        yield from _edit_stored_config(applied.services[0], change.settings)
     elif change.program == "kafka":
-        yield from kafka.list_stored_settings_steps([service for service, _ in applied.services], change.settings)
-
-
-def _start_append_only_file(service: Service, index: int) -> Iterator[Step]:
-    """The client's exit code does not show an error. So the second step fails unless the file is complete."""
-    client = ["valkey-cli" if service.launch.server.startswith("valkey") else "redis-cli"]
-    if service.launch.port:
-        client += ["-p", str(service.launch.port)]
-    wait = AWAIT_REWRITE.format(info=shlex.join([*client, "info", "persistence"]))
-
-    def run(says: str, *arguments: str) -> Step:
-        return Step("exec", says, (service.name,), arguments, (REDIS_PASSWORD,), index)
-
-    says = f"Have {service.name} write its data to an append-only file. If it has a password, first export that as {REDIS_PASSWORD}"
-    yield run(says, *client, "config", "set", "appendonly", "yes")
-    yield run(f"Wait until {service.name} has completed that file", "sh", "-c", wait)
+        yield from kafka.list_stored_settings_steps(applied.services, change.settings)
 
 
 def _edit_stored_config(service: Service, settings: Sequence[str]) -> Iterator[Step]:
@@ -81,15 +74,20 @@ def _edit_stored_config(service: Service, settings: Sequence[str]) -> Iterator[S
 
 def _sync_disks(applied: Applied) -> Iterator[Step]:
     if any(setting in FSYNC for setting in applied.change.settings):
-        name = applied.services[0][0].name  # `sync` covers all disks of the host
+        name = applied.services[0].name  # `sync` covers all disks of the host
         yield Step("exec", "Write to disk what was stored without fsync", (name,), ("sync",))
 
 
-def _move_data(losses: Sequence[Loss], recreated: Sequence[str], with_new_volumes: Sequence[str]) -> list[Step]:
-    """Return the steps that take the data out of the old containers, and put it into the new ones before they start."""
+def _keep_files(service: Replaced) -> Iterator[Step]:
+    image = "-".join([*re.findall("[a-z0-9]+", service.name.lower()), "before-fix"])
+    says = f"Keep all that {service.name} has written outside volumes in the image {image}. Remove that if you miss nothing"
+    for index in range(1, service.containers + 1):
+        yield Step("commit", says, (service.name,), index=index, file=image)
+
+
+def _move_data(losses: Sequence[Loss], replaced: Sequence[Replaced]) -> tuple[list[Step], list[Step]]:
+    """Return the steps that take the data out of the old containers, and those that put it into new ones before these start."""
     paths = list(dict.fromkeys((loss.service, loss.saved_path) for loss in losses if loss.saved_path))
-    if not paths:
-        return []
     saves, restores = [], []
     for service, path in paths:
         if any(other != (service, path) and other[0] == service and is_within(path, other[1]) for other in paths):
@@ -98,8 +96,10 @@ def _move_data(losses: Sequence[Loss], recreated: Sequence[str], with_new_volume
         says = f"Save {path} of {service}. Keep {file} until you have checked the data"
         saves.append(Step("save", says, (service,), folder=path, file=file))
         restores.append(Step("restore", f"Restore {path} in the new container of {service}", (service,), folder=path, file=file))
-    steps = [Step("stop", "Stop the services, so that their files are complete", tuple(recreated)), *saves]
-    if with_new_volumes:  # Compose 1 would mount the old anonymous volume beside the new one, and fail
-        steps.append(Step("remove", "Remove the old containers, but not their volumes", tuple(dict.fromkeys(with_new_volumes))))
-    # All at once: Compose 1 replaces a stopped container again when it replaces a dependency.
-    return [*steps, Step("create", "Create the new containers, without starting them", tuple(recreated)), *restores]
+    steps = []
+    # Compose 1 would mount the old anonymous volume beside the new one, and fail.
+    if with_new_volumes := tuple(service.name for service in replaced if service.new_volumes):
+        steps.append(Step("remove", "Remove the old containers, but not their volumes", with_new_volumes))
+    if restores:  # all at once: Compose 1 replaces a stopped container again when it replaces a dependency
+        steps.append(Step("create", "Create the new containers, without starting them", tuple(service.name for service in replaced)))
+    return saves, [*steps, *restores]

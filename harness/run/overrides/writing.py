@@ -1,4 +1,4 @@
-"""Writes fix.yaml, a Compose override with the server-side fixes of an assessment, and the files that it mounts.
+"""Writes fix.yaml, a Compose override with the server-side fixes of an assessment.
 
 A fix is written for all of its services or for none, since any of them may become the primary.
 """
@@ -142,13 +142,12 @@ def _list_policy_edits(change: Change) -> list[Edit]:
 
 
 def _store(folder: Path, project: Project, draft: Draft, override: Override) -> Override:
-    """Write the files. Return the override with its file, or with the reason why there is none."""
+    """Write the file. Return the override with its file, or with the reason why there is none."""
     try:
-        for file, content in draft.files.items():
-            replace_file(file, content)
-            file.chmod(0o644)  # the server runs as another user
         replace_file(folder / OVERRIDE_FILE, draft.text)
     except OSError as error:
         return Override(unapplied=override.unapplied | dict.fromkeys(override.applied, f"{OVERRIDE_FILE} could not be written: {error}"))
     compose = project.list_words(folder / OVERRIDE_FILE) if draft.steps else []
-    return msgspec.structs.replace(override, file=OVERRIDE_FILE, cautions=draft.cautions, steps=draft.steps, compose=compose)
+    return msgspec.structs.replace(
+        override, file=OVERRIDE_FILE, cautions=draft.cautions, steps=draft.steps, compose=compose, steps_command=draft.steps_command
+    )

@@ -13,7 +13,7 @@ from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, Backing, 
 from splitbrain.harness.core.verdict import AtEnd
 from splitbrain.harness.store.results import Results
 from testkit.harness.copies import write_compose
-from tests.harness.run.overrides.made_up_parts import go_without_compose, make_part, write
+from tests.harness.run.overrides.made_up_parts import go_without_compose, is_locked, make_part, read_changed, write
 
 NAMED, BIND, IMAGE = Backing.NAMED_VOLUME, Backing.BIND_MOUNT, Backing.IMAGE_VOLUME
 DATA = "/var/lib/db/data"
@@ -144,10 +144,10 @@ def test_the_override_gives_each_service_a_volume_of_its_own(tmp_path, monkeypat
     write(make_part(fix.change, services=("db1", "db2")))
     text = Path("run/fix.yaml").read_text()
     override = yaml.safe_load(text)
-    mounts = [mount for service in override["services"].values() for mount in service["volumes"]]
+    mounts = [mount for name in override["services"] for mount in read_changed(name=name)["volumes"]]
     assert [mount["target"] for mount in mounts] == [DATA, DATA]
-    assert [mount["source"] for mount in mounts] == list(override["volumes"])
-    assert "starts empty" in text
+    assert [mount["source"] for mount in mounts] == [key for key, volume in override["volumes"].items() if not volume]
+    assert is_locked()
     assert "can still be rescued" in text
 
 
@@ -161,7 +161,7 @@ def test_the_new_volume_is_never_one_that_the_project_has(tmp_path, monkeypatch,
         Path(name).write_text(yaml.safe_dump(document))
     (fix,) = list_volume_fixes(*take_down(db=ServiceStorage({"/data": IMAGE}, data_folders=["/data"])))
     assert write(make_part(fix.change)).unapplied == {}
-    assert list(yaml.safe_load(Path("run/fix.yaml").read_text())["volumes"]) == ["db-data-fix-2"]
+    assert [mount["source"] for mount in read_changed()["volumes"]] == ["db-data-fix-2"]
 
 
 @pytest.mark.parametrize("mount", [f"{DATA}/", {"type": "volume", "target": f"{DATA}/"}])
@@ -171,5 +171,5 @@ def test_the_new_volume_replaces_an_anonymous_one_by_the_same_spelling(tmp_path,
     write_compose(Path(), {"db": {"volumes": ["./conf:/conf", mount]}})
     (fix,) = list_volume_fixes(*take_down(db=describe({DATA: Backing.ANONYMOUS_VOLUME})))
     write(make_part(fix.change))
-    (written,) = yaml.safe_load(Path("run/fix.yaml").read_text())["services"]["db"]["volumes"]
+    (written,) = read_changed()["volumes"]
     assert written == f"db-var-lib-db-data-fix:{DATA}/"

@@ -198,7 +198,7 @@ def test_the_steps_stay_whole_and_a_further_fix_that_is_not_written_is_named(tmp
     report = make_report(finish(assessment))
     assert all(text in dict(report.list_parts())["further fix"] for text in ("Set that too", "it is stored"))
     (line,) = (line for line in report.format_summary() if "exec" in line)
-    assert shlex.split(line) == ["docker-compose", "exec", "-T", "db", *steps[0].arguments, "&&"]
+    assert shlex.split(line) == ["compose", "exec", "-T", "db", *steps[0].arguments, "&&"]
 
 
 @pytest.mark.parametrize("has_history", [True, False])

@@ -94,7 +94,7 @@ class CopyApplier:
             self._runner.adopt_file(self._change)
             first_up = next(index for index, step in enumerate(self._waiting) if step.kind == "up")
             with self._doubt_errors():
-                await self._calls.call_with_limit("running the steps", partial(self._run_steps, first_up), STEP_LIMIT_S)
+                await self._calls.call_with_limit("running the steps", partial(self._prepare, first_up), STEP_LIMIT_S)
         return {"mechanism": MECHANISM, "in_place": True, "nodes": {node.name: {"in_place": True} for node in self._cluster.nodes}}
 
     async def _finish(self) -> UndoEvidence:
@@ -132,6 +132,16 @@ class CopyApplier:
         if has_set_up and not waiting.failed:
             await self._calls.call_with_limit("waiting for the copy", partial(waiting.wait, lambda: False, True), STEP_LIMIT_S)
 
+    def _prepare(self, count: int, cancel: threading.Event) -> None:
+        """Try a plain `up` if the override has a lock, and then run this many of the steps."""
+        try:
+            if self._change.locked_file:
+                self._runner.try_plain_up(self._change.locked_file, cancel)
+        except StepFailed as failure:
+            self._failure = failure
+        else:
+            self._run_steps(count, cancel)
+
     def _run_steps(self, count: int, cancel: threading.Event) -> None:
         """Run this many of the waiting steps. As in the printed command, none follows one that has failed."""
         try:
@@ -160,6 +170,8 @@ class CopyApplier:
             waiting.blame_health_checks()
 
     def _describe_failure(self, failure: StepFailed) -> str:
+        if self._change.locked_file and not self._runner.has_refused_up:
+            return f"a plain `up` with {self._change.name} was not refused as it should be: {failure.why}"
         step = self._waiting[0]
         name = "`up`" if step is UP else f"step {len(self._done) + 1} of {self._change.name} ({step.says})"
         return f"{name} failed: {failure.why}"
@@ -169,6 +181,7 @@ class CopyApplier:
         old_services = set(map(get_service, self._before))
         new = {get_service(container) for container in inspect_copy(self._engine, self._copy) if container["Id"] not in old_ids}
         change = AppliedChange(self._change.name, sorted(new & old_services), sorted(new - old_services))
+        change.refused_up = self._runner.has_refused_up
         change.steps = sum(step is not UP for step in self._done)
         change.down = sorted({failed.service for failed in waiting.failed.values()})
         if self._failure is not None and self._failure.is_certain and not change.down:  # otherwise that explains it

@@ -70,7 +70,9 @@ def _find_mistake(step: Step, earlier: Sequence[Step], services: Collection[str]
         return f"names the service {unknown[0]}, which the project lacks"
     if step.kind == "up":
         return "names services, but `up` starts all" if step.services else ""
-    if step.kind in ("stop", "remove", "create"):
+    if step.kind == "unlock":
+        return "names services, but a lock is the project's" if step.services else ""
+    if step.kind in ("stop", "remove", "create", "commit", "confirm"):
         return "" if step.services else "names no service"
     if len(step.services) != 1:
         return "must name exactly one service"

@@ -14,6 +14,7 @@ from splitbrain.harness.clusters.docker.copies.binds import Bind, list_binds
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
 from splitbrain.harness.clusters.docker.copies.change_design import align_volume_keys, list_changed_services, merge_change
 from splitbrain.harness.clusters.docker.copies.change_file import NOT_STARTED, check_change, read_steps
+from splitbrain.harness.clusters.docker.copies.change_lock import Locks, add_locks, list_locks
 from splitbrain.harness.clusters.docker.copies.filling import fill_private_copies
 from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
 from splitbrain.harness.clusters.docker.copies.program import Compose
@@ -28,12 +29,13 @@ Isolate = Callable[[Model, Sequence[Bind]], Blueprint]  # as `isolate_model`, gi
 
 
 class DesignedChange(NamedTuple):
-    """The blueprint of the changed project. The other fields are those of `PendingChange`."""
+    """The blueprint of the changed project, and the locks that the override adds. The other fields are those of `PendingChange`."""
 
     blueprint: Blueprint
     name: str
     replaced: Sequence[str]
     steps: Sequence[Step]
+    locks: Locks
 
 
 def design_change(compose: Compose, source: CopySource, model: Model, isolate: Isolate) -> tuple[Blueprint, DesignedChange]:
@@ -54,7 +56,11 @@ def design_change(compose: Compose, source: CopySource, model: Model, isolate: I
     if binds != changed_binds:
         blueprint, changed = isolate(model, changed_binds), isolate(changed_model, binds)
     replaced = list_changed_services(model, resolved, compose)
-    change = DesignedChange(changed, name, replaced, _narrow_steps(steps, changed.model["services"]))
+    services, earlier_locks = changed.model["services"], list_locks(model)
+    locks = {
+        service: mounts for service, mounts in list_locks(resolved).items() if service in services and mounts != earlier_locks.get(service)
+    }
+    change = DesignedChange(changed, name, replaced, _narrow_steps(steps, services), locks)
     _check_copy_is_concerned(model, resolved, change, steps)
     _forget_outdated_builds(model, resolved, blueprint, changed)
     return blueprint, change
@@ -84,7 +90,7 @@ def _list_admitted_binds(model: Model, blueprint: Blueprint) -> list[Bind]:
 def _narrow_steps(steps: Sequence[Step], services: Model) -> list[Step]:
     """Return the steps without the services that the copy leaves out."""
     narrowed = [replace(step, services=tuple(name for name in step.services if name in services)) for step in steps]
-    return [step for step in narrowed if step.services or step.kind == "up"]
+    return [step for step in narrowed if step.services or step.kind in ("up", "unlock")]
 
 
 def prepare_change(engine: Engine, copy: Copy, running: Blueprint, change: DesignedChange, is_legacy: bool) -> Copy:
@@ -94,11 +100,18 @@ def prepare_change(engine: Engine, copy: Copy, running: Blueprint, change: Desig
     changed.seeds, changed.staged = {}, dict.fromkeys(changed.staged, False)
     fill_private_copies(engine, changed)
     lower_open_file_limits(engine, changed)
-    file = Path(copy.file).with_name("changed.json")
-    file.write_text(json.dumps(merge_change(running, changed, change.replaced, is_legacy), indent=2, ensure_ascii=False), encoding="utf-8")
+    model = merge_change(running, changed, change.replaced, is_legacy)
+    file = _write_beside(copy, "changed.json", model)
+    locked_file = _write_beside(copy, "locked.json", add_locks(model, change.locks, copy.project)) if change.locks else ""
     return replace(
         copy,
         notes=(*copy.notes, *(f"with {change.name}: {note}" for note in changed.notes if note not in copy.notes)),
         advertised=tuple(dict.fromkeys([*copy.advertised, *changed.advertised])),
-        change=PendingChange(change.name, str(file), tuple(change.replaced), tuple(change.steps)),
+        change=PendingChange(change.name, file, tuple(change.replaced), tuple(change.steps), locked_file),
     )
+
+
+def _write_beside(copy: Copy, name: str, model: Model) -> str:
+    file = Path(copy.file).with_name(name)
+    file.write_text(json.dumps(model, indent=2, ensure_ascii=False), encoding="utf-8")
+    return str(file)

@@ -23,7 +23,7 @@ from splitbrain.harness.clusters.docker.copies.program import Compose, quote_las
 from splitbrain.harness.clusters.docker.copies.starting import start_services
 from splitbrain.harness.clusters.docker.engine import Engine, format_api_error
 from splitbrain.harness.clusters.docker.exec_command import exec_in_container
-from splitbrain.harness.core.fix_steps import KEEP_CREATED, REDIS_PASSWORD, SUBCOMMANDS, Step
+from splitbrain.harness.core.fix_steps import KEEP_CREATED, LOCK_KEY, REDIS_PASSWORD, START_ARGUMENTS, SUBCOMMANDS, Step
 from splitbrain.harness.core.protocols.copies import Copy, PendingChange
 from splitbrain.harness.core.protocols.recreation import STEP_LIMIT_S
 
@@ -59,24 +59,42 @@ class StepRunner:
         self._files = contextlib.ExitStack()
         self._up_options: list[str] = []
         self.has_outwaited_compose = False
+        self.has_refused_up = False
 
     def adopt_file(self, change: PendingChange) -> None:
         """Let each later Compose command mean the changed project."""
         shutil.copyfile(change.file, self._copy.file)
+
+    def try_plain_up(self, locked_file: str, cancel: threading.Event) -> None:
+        """Run `up` with the override's lock in place. Raise StepFailed unless Compose refuses for that reason, and touches nothing."""
+        before = self._list_starts()
+        completed = Compose().run([f"--file={locked_file}", *SUBCOMMANDS["up"]], self._copy.environment, cancel)
+        if not completed.code:
+            raise StepFailed("Compose has ignored its lock")
+        if LOCK_KEY not in completed.stderr:
+            raise StepFailed(quote_last_words(completed), is_certain=False)
+        if not before <= self._list_starts():
+            raise StepFailed("a running container was stopped or replaced, although Compose refused", is_certain=False)
+        self.has_refused_up = True
+
+    def _list_starts(self) -> set[tuple[str, str]]:
+        """Return the id and start time of each running container, except those that their restart policy has had to start."""
+        running = [each for each in inspect_copy(self._engine, self._copy) if each["State"]["Status"] == "running"]
+        return {(each["Id"], each["State"]["StartedAt"]) for each in running if not each["RestartCount"]}
 
     def close(self) -> None:
         """Discard the saved folders."""
         self._files.close()
 
     def run(self, step: Step, cancel: threading.Event) -> None:
-        """Run one step. Raise StepFailed."""
+        """Run one step. Raise StepFailed. A copy has no lock, no files that are worth an image, and nobody to ask."""
         if step.kind == "exec":
             self._execute(step, cancel)
         elif step.kind == "save":
             self._save(step)
         elif step.kind == "restore":
             self._restore(step)
-        else:
+        elif step.kind in SUBCOMMANDS:
             self._run_compose(step, cancel)
 
     def _run_compose(self, step: Step, cancel: threading.Event) -> None:
@@ -110,6 +128,8 @@ class StepRunner:
         # A step gets no other variable: it could ask for any secret of this machine.
         password = self._find_password(container) if REDIS_PASSWORD in step.variables else ""
         variables = {REDIS_PASSWORD: password} if password else {}
+        if START_ARGUMENTS in step.variables:
+            variables[START_ARGUMENTS] = " ".join(container["Args"])
         completed = exec_in_container(self._engine, container["Id"], step.arguments, variables, STEP_LIMIT_S, cancel)
         if not completed.code:
             return
@@ -118,10 +138,10 @@ class StepRunner:
         if exec_in_container(self._engine, container["Id"], ["sh", "-c", ":"], {}, STEP_LIMIT_S, cancel).code:
             raise StepFailed(f"Splitbrain needs `sh` in the image of {get_service(container)} to run it", is_certain=False)
         why = quote_last_words(completed)
-        if withheld := [name for name in step.variables if name != REDIS_PASSWORD]:
-            raise StepFailed(f"{why}; a rehearsal does not pass on {', '.join(withheld)}", is_certain=False)
-        if step.variables and any(word in completed.stdout + completed.stderr for word in LOGIN_REFUSALS):
+        if REDIS_PASSWORD in step.variables and any(word in completed.stdout + completed.stderr for word in LOGIN_REFUSALS):
             raise StepFailed(f"{why}; export the password as {REDIS_PASSWORD}", is_certain=False)
+        if withheld := [name for name in step.variables if name not in (REDIS_PASSWORD, START_ARGUMENTS)]:
+            raise StepFailed(f"{why}; a rehearsal does not pass on {', '.join(withheld)}", is_certain=False)
         raise StepFailed(why)
 
     def _save(self, step: Step) -> None:

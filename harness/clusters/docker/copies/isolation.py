@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from splitbrain.harness.clusters.docker.copies.binds import Bind, BindMounts, Survey
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model, Obstacle
+from splitbrain.harness.clusters.docker.copies.change_lock import remove_locks
 from splitbrain.harness.clusters.docker.copies.host_files import survey_paths
 from splitbrain.harness.clusters.docker.copies.images import list_original_tags
 from splitbrain.harness.clusters.docker.copies.leaving_out import ALL_SERVICES, SHARED_NAMESPACES, Omissions, list_needed_services
@@ -53,6 +54,7 @@ def isolate_model(
     model = json.loads(json.dumps(model))  # YAML's anchors may have made several services share one object
     project, separator, notes = model.pop("name"), model.pop(SEPARATOR, "-"), model.pop(NOTES, [])
     _check_sections(model)
+    remove_locks(model)
     projects = tuple(dict.fromkeys([project, *(each.project for each in original.namesakes)]))
     names = tuple(dict.fromkeys([*_list_original_names(project, model), *original.objects]))
     blueprint = Blueprint(copy_id, model, names, notes=[*notes, *original.notes], original_projects=projects, original_ports=original.ports)

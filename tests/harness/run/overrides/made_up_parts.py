@@ -2,11 +2,13 @@
 
 import json
 import os
+import subprocess
 from pathlib import Path
 from types import SimpleNamespace
 
 import yaml
 
+from splitbrain.harness.core.fix_steps import LOCK_KEY
 from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.run.overrides import documents, draft, project
 from splitbrain.harness.run.overrides.writing import write_override
@@ -29,8 +31,29 @@ def write(part, *more_files):
     return write_override(Path(part.path), Plan("", compose_files=list(map(os.path.abspath, ["compose.yaml", *more_files]))), [part])
 
 
-def read_changed(folder="run"):
-    return yaml.safe_load(Path(folder, "fix.yaml").read_text())["services"]["db"]
+def read_fix(folder="run"):
+    return yaml.safe_load(Path(folder, "fix.yaml").read_text())
+
+
+def read_changed(folder="run", name="db"):
+    """Return what the override changes about a service, apart from the lock."""
+    service = read_fix(folder)["services"][name]
+    mounts = [mount for mount in service.pop("volumes", ()) if LOCK_KEY not in str(mount)]
+    return service | {"volumes": mounts} if mounts else service
+
+
+def is_locked():
+    """Return whether each changed service needs an external volume, which is one that Compose does not create."""
+    fix = read_fix()
+    external = {key for key, volume in fix.get("volumes", {}).items() if volume.get("external")}
+    return all(any(key in str(service.get("volumes")) for key in external) for service in fix["services"].values())
+
+
+def run_preludes(service, folder):
+    """Run what the override has put before a service's entry point, with a folder in place of /tmp. Return the exit code."""
+    variables = {name: text.replace("$$", "$").replace("/tmp", str(folder)) for name, text in service["environment"].items()}
+    wrapper = [word.replace("$$", "$") for word in service["entrypoint"][:4]]
+    return subprocess.run([*wrapper, "true"], env=os.environ | variables, timeout=20).returncode
 
 
 def install(monkeypatch, name, script):
@@ -57,7 +80,7 @@ def go_without_compose(monkeypatch, version=(5, 0, 0)):
                 keys["environment"] = dict(text.split("=", 1) for text in keys["environment"])
             if "volumes" in keys:
                 keys["volumes"] = list(map(_expand_mount, keys["volumes"]))
-        return {"services": services}
+        return {"name": "shop", "services": services}
 
     monkeypatch.setattr(project, "Compose", lambda: SimpleNamespace(program=["docker", "compose"], version=version))
     monkeypatch.setattr(project, "resolve_model", resolve)

@@ -1,12 +1,14 @@
 """Compose resolves the project with each fix, and a fix that changes anything else is not offered."""
 
 import os
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from splitbrain.harness.clusters.docker.copies.program import Compose
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
+from splitbrain.harness.core.fix_steps import format_unlock
 from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.run.overrides import definitions
@@ -105,7 +107,7 @@ def test_the_flags_arrive_although_compose_cuts_the_command(current_compose):
 
 def test_a_fix_whose_flags_compose_would_drop_is_not_offered(current_compose):
     write_compose(Path(), {"db": {"image": "nats", "entrypoint": [], "command": "nats-server -js > log"}})
-    override = write(make_part(Change("nats", ("sync_interval=always",))))
+    override = write(make_part(Change("nats", ("sync_interval=always",)), {"has_shell": False}))
     assert "drop" in override.unapplied["Fix it"]
     assert os.listdir("run") == ["events.jsonl"]
 
@@ -127,6 +129,20 @@ def test_the_comparison_catches_what_the_reader_has_missed(current_compose, monk
     assert key in override.unapplied["Fix it"]
     assert override.applied == ["Restart it"]
     assert_no_secret(override)
+
+
+@pytest.mark.parametrize("name", ["", "staging"])
+def test_the_steps_create_the_very_volume_that_compose_asks_for(any_compose, monkeypatch, name):
+    write_compose(Path(), {"db": {"image": "redis"}})
+    override = write(make_part())
+    if name:
+        monkeypatch.setenv("COMPOSE_PROJECT_NAME", name)
+    model = resolve_model(Compose(), CopySource((os.path.abspath("compose.yaml"), os.path.abspath("run/fix.yaml"))))
+    (unlock,) = (step for step in override.steps if step.kind == "unlock")
+    command = format_unlock(unlock, override.compose).replace("docker volume create", "printf %s")
+    created = subprocess.run(["sh", "-c", command], capture_output=True, text=True, timeout=60).stdout
+    assert list(model["volumes"].values()) == [{"name": created, "external": True}]
+    assert created.startswith(model["name"])
 
 
 def test_a_new_volume_never_replaces_a_named_one(any_compose):

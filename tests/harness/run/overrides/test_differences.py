@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+import yaml
 
 from splitbrain.harness.core.fixes import Change
 from splitbrain.harness.run.overrides import draft, project
@@ -29,8 +30,12 @@ VOLUME_CHANGE = Change("volume", ("/data",))
 )
 def test_a_fix_is_offered_only_if_the_project_differs_as_intended(tmp_path, monkeypatch, change, before, after, is_offered):
     def resolve(compose, source):
-        has_override = len(source.files) > 1
-        return {"name": "shop", "services": {"db": {"command": COMMAND} | before | (after if has_override else {})}}
+        service = {"command": COMMAND} | before
+        if len(source.files) > 1:
+            lock = yaml.safe_load(Path(source.files[1]).read_text())["services"]["db"]["volumes"][-1]
+            service |= after
+            service["volumes"] = [*service.get("volumes", ()), lock]
+        return {"name": "shop", "services": {"db": service}}
 
     monkeypatch.chdir(tmp_path)
     compare = draft.compare_projects

@@ -1,4 +1,4 @@
-"""If applying an override would erase data, that is its first caution, and its steps keep the data."""
+"""If a plain `up` with an override could erase data, the override has a lock, which its steps open once they have the data."""
 
 import os
 import subprocess
@@ -9,9 +9,10 @@ import msgspec
 import pytest
 import yaml
 
-from splitbrain.harness.core.fix_steps import STEPS_KEY, Step, format_steps
+from splitbrain.harness.core.fix_steps import CONFIRMATION, STEPS_KEY, Step, format_steps
 from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.shared_data import SharedData
 from splitbrain.harness.run.overrides.writing import write_override
 from splitbrain.harness.run.preparation.subject import record_subject
 from splitbrain.harness.store.plan import Plan
@@ -21,10 +22,11 @@ from splitbrain.targets.redis import Redis
 from splitbrain.targets.redis import fixes as redis
 from testkit.harness.copies import write_compose
 from testkit.harness.described_containers import describe, survey
-from tests.harness.run.overrides.made_up_parts import OFFICIAL, SYNC, go_without_compose, install, make_part, write
+from tests.harness.run.overrides.made_up_parts import OFFICIAL, go_without_compose, install, is_locked, make_part, read_fix, write
 
-CAREFUL = Change("redis", SYNC.settings, "Another caution")
-MOVE = ["stop", "save", "create", "restore", "up"]
+CAREFUL = Change("postgres", ("full_page_writes=on",), "Another caution")
+POSTGRES = OFFICIAL | {"command": ["postgres"]}
+MOVE = ["stop", "save", "unlock", "create", "restore", "up"]
 KAFKA = {"program": "kafka", "config_path": "/opt/kafka/config/server.properties", "variables": ["KAFKA_PROCESS_ROLES"]}
 
 
@@ -35,7 +37,7 @@ def project(tmp_path, monkeypatch):
     write_compose(Path(), {"db": {}})
 
 
-def make_stored_part(change=CAREFUL, folder="/data", mounts=(), added=None, cache="", containers=1, tmpfs=(), launch=OFFICIAL):
+def make_stored_part(change=CAREFUL, folder="/data", mounts=(), added=None, cache="", containers=1, tmpfs=(), launch=POSTGRES):
     """Return a row whose server has named its data folder. With `added`, it ran on a copy that has a volume there."""
     points = dict.fromkeys([*mounts, *filter(None, [added])], False) | dict.fromkeys(tmpfs, True)
     events = [{"event": "subject", "with_data": ["db"], "data_folders": {"db": [folder]}, "cache": cache}]
@@ -58,10 +60,10 @@ def list_kinds(override):
         ({"folder": "/opt/kafka/logs/own", "mounts": ["/opt/kafka/config"]}, "/opt/kafka/logs"),
     ],
 )
-def test_data_in_no_volume_is_the_first_caution_and_is_moved(storage, saved):
+def test_data_in_no_volume_locks_the_override_and_is_moved(storage, saved):
     override = write(make_stored_part(**storage))
     first, second = override.cautions
-    assert "erases" in first and storage.get("folder", "/data") in first and second == CAREFUL.caution
+    assert is_locked() and second == CAREFUL.caution
     assert list_kinds(override) == MOVE
     assert {step.folder for step in override.steps} == {"", saved}
     assert Path("run/fix.yaml").read_text().splitlines()[1] == f"# Caution: {first}."
@@ -70,16 +72,51 @@ def test_data_in_no_volume_is_the_first_caution_and_is_moved(storage, saved):
 @pytest.mark.parametrize("storage", [{"mounts": ["/data"]}, {"folder": "/data/inner", "mounts": ["/data"], "tmpfs": ["/tmp"]}])
 def test_data_in_any_volume_needs_no_steps(storage):
     override = write(make_stored_part(**storage))
-    assert (override.cautions, override.steps) == ([CAREFUL.caution], [])
+    assert (override.cautions, override.steps, is_locked()) == ([CAREFUL.caution], [], False)
 
 
 @pytest.mark.parametrize(
     "storage", [{"tmpfs": ["/data"]}, {"containers": 2}, {"mounts": ["/data/redis.conf"]}, {"folder": "/"}, {"cache": 'save ""'}]
 )
-def test_no_steps_are_promised_where_none_keep_the_data(storage):
-    override = write(make_stored_part(**storage))
-    assert "erases" in override.cautions[0] and "No step keeps" in override.cautions[0]
-    assert override.steps == []
+def test_data_that_no_step_keeps_stops_the_steps_until_the_user_has_saved_it(monkeypatch, storage):
+    install(monkeypatch, "docker", 'echo "$*" >> calls')
+    command = write(make_stored_part(**storage)).steps_command
+    assert is_locked()
+    assert subprocess.run(["sh", "-c", command], timeout=20).returncode and not Path("calls").exists()
+    subprocess.run(["sh", "-c", command], env=os.environ | {CONFIRMATION: "yes"}, check=True, timeout=20)
+    assert Path("calls").read_text().endswith(" up -d\n")
+
+
+@pytest.mark.parametrize(("server", "first"), [("redis-server", "exec"), ("nats-server", "confirm")])
+def test_even_a_restart_policy_is_locked_for_a_server_that_has_state_in_memory(server, first):
+    override = write(make_stored_part(Change("restart", ("db=always",)), mounts=["/data"], launch={"server": server}))
+    assert is_locked() and list_kinds(override) == [first, "unlock", "up"]
+
+
+@pytest.mark.parametrize(("app", "kept"), [({}, [1]), ({"deploy": {"replicas": 2}}, [1, 2]), ({"read_only": True}, [])])
+def test_the_files_of_an_application_are_kept_before_its_container_is_replaced(app, kept):
+    write_compose(Path(), {"db": {}, "App_": app})
+    override = write(make_stored_part(Change("restart", ("App_=always",))))
+    assert [(step.file, step.index) for step in override.steps if step.kind == "commit"] == [("app-before-fix", index) for index in kept]
+    assert is_locked() is bool(kept)
+
+
+def test_servers_that_share_a_data_folder_get_no_fix():
+    shared = msgspec.to_builtins([SharedData({"db": "/data", "other": "/data"}, ["dump.rdb"])])
+    override = write(make_part(events=[{"event": "subject", "shared_data": shared}]))
+    assert not override.file and override.unapplied
+
+
+def test_the_lock_of_one_override_does_not_open_another():
+    for folder in ("run", "next"):
+        write(make_part(folder=folder))
+    assert len({volume["name"] for folder in ("run", "next") for volume in read_fix(folder)["volumes"].values()}) == 2
+
+
+def test_no_folder_is_restored_over_a_file_that_the_override_adds():
+    launch = {"config_path": "/home/postgres/postgres0.yml", "config_text": "scope: a"}
+    override = write(make_stored_part(postgres.PATRONI_ASYNCHRONOUS.change, "/home/postgres/data", added="/home/postgres", launch=launch))
+    assert {step.folder for step in override.steps} == {"", "/home/postgres/data"}
 
 
 @pytest.mark.parametrize(
@@ -92,34 +129,19 @@ def test_no_steps_are_promised_where_none_keep_the_data(storage):
 )
 def test_a_new_volume_is_filled_before_the_server_starts(point, storage, saved):
     override = write(make_stored_part(Change("volume", (point,)), **storage))
-    assert "starts empty" in override.cautions[0]
-    assert list_kinds(override) == ["stop", "save", "remove", "create", "restore", "up"]
+    assert is_locked()
+    assert list_kinds(override) == ["stop", "save", "unlock", "remove", "create", "restore", "up"]
     assert override.steps[1].folder == saved
 
 
 @pytest.mark.parametrize("cache", ["", 'save ""'])
-@pytest.mark.parametrize(("storage", "rest"), [({"mounts": ["/data"]}, ["up"]), ({"added": "/data"}, MOVE)])
+@pytest.mark.parametrize(("storage", "rest"), [({"mounts": ["/data"]}, ["unlock", "up"]), ({"added": "/data"}, MOVE)])
 def test_redis_writes_its_append_only_file_before_it_stops(cache, storage, rest):
     launch = OFFICIAL | {"server": "valkey-server", "port": 7000}
     override = write(make_stored_part(redis.NO_APPEND_ONLY_FILE.change, cache=cache, launch=launch, **storage))
-    assert "erases" in override.cautions[0]
+    assert is_locked()
     assert list_kinds(override) == ["exec", "exec", *rest]
-    assert override.steps[0].arguments == ("valkey-cli", "-p", "7000", "config", "set", "appendonly", "yes")
-
-
-@pytest.mark.parametrize(
-    ("reply", "is_complete"),
-    [
-        ("aof_enabled:1\r\naof_rewrite_in_progress:0\r\naof_last_bgrewrite_status:ok\r", True),
-        ("aof_enabled:0\r\naof_last_bgrewrite_status:ok\r", False),
-        ("aof_enabled:1\r\naof_last_bgrewrite_status:err\r", False),
-        ("NOAUTH Authentication required.", False),
-    ],
-)
-def test_the_wait_for_that_file_fails_unless_it_is_complete(monkeypatch, reply, is_complete):
-    install(monkeypatch, "redis-cli", f"echo '{reply}'")
-    wait = write(make_stored_part(redis.NO_APPEND_ONLY_FILE.change)).steps[1]
-    assert (subprocess.run(wait.arguments, timeout=20).returncode == 0) is is_complete
+    assert override.steps[1].arguments[-2:] == ("valkey-cli", "7000")
 
 
 def test_a_restart_policy_also_endangers_the_services_that_passed_and_those_that_share_a_namespace():
@@ -128,18 +150,18 @@ def test_a_restart_policy_also_endangers_the_services_that_passed_and_those_that
     failed = make_part(services=["vpn"], folder="failed")
     failed.fixes = [Fix("it stays down", "Restart it", change=Change("restart", ("vpn=unless-stopped",)))]
     override = write_override(Path("run"), Plan("", compose_files=[os.path.abspath("compose.yaml")]), [failed], (), [passed, failed])
-    assert "in db, /data" in override.cautions[0]
-    assert override.steps[2].services == ("vpn", "db")
+    services = {step.kind: step.services for step in override.steps}
+    assert (services["save"], services["create"]) == (("db",), ("vpn", "db"))
 
 
 def test_the_innermost_mount_holds_the_data():
     override = write(make_stored_part(folder="/data/inner", mounts=["/data"], tmpfs=["/data/inner"]))
-    assert "tmpfs" in override.cautions[0]
+    assert "tmpfs" in override.cautions[1]
 
 
 def test_a_row_that_has_seen_no_folder_does_not_hide_that_of_another_row():
     silent = {"event": "subject", "with_data": ["db"], "data_folders": {"db": []}}
-    parts = [make_stored_part(), make_part(services=["db"], folder="later", events=[silent])]
+    parts = [make_stored_part(), make_part(CAREFUL, POSTGRES, ["db"], folder="later", events=[silent])]
     override = write_override(Path("run"), Plan("", compose_files=[os.path.abspath("compose.yaml")]), parts)
     assert list_kinds(override) == MOVE
 
@@ -168,10 +190,10 @@ def test_the_steps_enable_the_profile_of_the_copy():
 )
 def test_some_versions_of_compose_also_erase_a_dependent_service(monkeypatch, version, service, is_replaced):
     go_without_compose(monkeypatch, version)
-    write_compose(Path(), {"db": service, "web": {}, "other": {}})
+    write_compose(Path(), {"db": service, "web": {"read_only": True}, "other": {}})
     override = write(make_stored_part(Change("restart", ("web=always",))))
     assert list_kinds(override) == (MOVE if is_replaced else [])
-    assert bool(override.cautions) is is_replaced
+    assert is_locked() is is_replaced
 
 
 def test_the_steps_also_move_the_anonymous_volumes_that_removing_the_container_leaves_behind():
@@ -182,14 +204,12 @@ def test_the_steps_also_move_the_anonymous_volumes_that_removing_the_container_l
     override = write(make_stored_part(Change("volume", ("/data",)), mounts=points, launch=launch))
     for kind in ("save", "restore"):
         assert [step.folder for step in override.steps if step.kind == kind] == ["/data", "/image", "/own"]
-    (caution,) = override.cautions
-    assert "/image" not in caution  # a plain `up` hands it on
 
 
 def test_an_anonymous_volume_that_cannot_be_moved_is_named():
     launch = OFFICIAL | {"image_volumes": ["/other"]}
     override = write(make_stored_part(Change("volume", ("/data",)), mounts=["/other", "/other/my.conf"], launch=launch))
-    assert "/other" in override.cautions[0] and "No step keeps" in override.cautions[0]
+    assert "/other" in override.cautions[1] and list_kinds(override)[0] == "confirm"
 
 
 @pytest.mark.parametrize(("folder", "saved"), [("/data", []), ("/data/inner", ["/data/inner"])])
@@ -197,7 +217,7 @@ def test_nothing_is_unpacked_in_a_read_only_root(folder, saved):
     write_compose(Path(), {"db": {"read_only": True}})
     override = write(make_stored_part(Change("volume", ("/data",)), folder, mounts=["/data"]))
     assert [step.folder for step in override.steps if step.kind == "restore"] == saved
-    assert ("No step keeps" in override.cautions[0]) is not bool(saved)
+    assert ("confirm" in list_kinds(override)) is not bool(saved)
 
 
 def test_the_mounts_of_a_service_that_is_no_node_are_not_written_into():
@@ -212,11 +232,13 @@ def test_a_new_volume_is_one_that_nobody_else_uses():
     part = make_part(services=["db", "db-a"])
     part.fixes = [Fix("", point, nodes=[node], change=Change("volume", (point,))) for node, point in (("n1", "/a/data"), ("n2", "/data"))]
     write(part)
-    keys = set(yaml.safe_load(Path("run/fix.yaml").read_text())["volumes"])
+    keys = {key for key, volume in read_fix()["volumes"].items() if not volume}
     assert len(keys - {"db-a-data", "db-a-data-fix"}) == 2
 
 
-async def test_data_that_is_named_after_the_host_is_the_first_caution(monkeypatch):
+@pytest.mark.parametrize("service", [{}, {"hostname": "0123456789ab"}])
+async def test_no_container_is_replaced_whose_data_is_named_after_its_generated_host_name(monkeypatch, service):
+    write_compose(Path(), {"db": service})
     monkeypatch.setattr(Redis, "survey", AsyncMock(return_value=Survey()))
 
     async def make_surveyed_part(service, folder):
@@ -228,9 +250,9 @@ async def test_data_that_is_named_after_the_host_is_the_first_caution(monkeypatc
         return make_part(services=[service], folder=folder, events=[{"event": name, **fields}])
 
     part, other = await make_surveyed_part("db", "run"), await make_surveyed_part("untouched", "other")
-    first, second = write_override(Path("run"), Plan("", compose_files=[os.path.abspath("compose.yaml")]), [part], (), [other]).cautions
-    assert "hostname:" in first and "{{.Config.Hostname}}" in first and "untouched" not in first
-    assert "erases" in second
+    override = write_override(Path("run"), Plan("", compose_files=[os.path.abspath("compose.yaml")]), [part], (), [other])
+    assert bool(override.file) is bool(service)
+    assert ("{{.Config.Hostname}}" in override.unapplied.get("Fix it", "")) is not bool(service)
 
 
 @pytest.mark.parametrize(("service", "is_written"), [({}, False), ({"deploy": {"replicas": 2}}, True)])
@@ -274,7 +296,7 @@ def test_a_second_attempt_keeps_the_first_file(paste_steps, code):
 
 
 def test_without_a_move_up_may_recreate():
-    override = write(make_stored_part(redis.NO_APPEND_ONLY_FILE.change, mounts=["/data"]))
+    override = write(make_stored_part(redis.NO_APPEND_ONLY_FILE.change, mounts=["/data"], launch=OFFICIAL))
     assert format_steps(override.steps, override.compose)[-1].endswith(" up -d")
 
 
@@ -289,14 +311,14 @@ def test_the_file_has_its_steps_as_data_and_those_of_a_running_project_name_it()
 
 
 def test_postgres_syncs_its_old_files_once_fsync_is_on():
-    override = write(make_part(postgres.NO_FSYNC.change, OFFICIAL | {"command": ["postgres"]}))
+    override = write(make_stored_part(postgres.NO_FSYNC.change, mounts=["/data"]))
     assert [(step.kind, step.arguments) for step in override.steps] == [("up", ()), ("exec", ("sync",))]
 
 
 def test_an_existing_patroni_cluster_gets_the_setting_once():
     write_compose(Path(), {"db": {}, "db2": {}})
     launch = {"config_path": "/patroni.yml", "config_text": "scope: a"}
-    edit, _ = write(make_part(postgres.PATRONI_ASYNCHRONOUS.change, launch, ["db", "db2"])).steps
+    (edit,) = (step for step in write(make_part(postgres.PATRONI_ASYNCHRONOUS.change, launch, ["db", "db2"])).steps if step.arguments)
     assert " ".join(edit.arguments) == "patronictl -c /patroni.yml edit-config --force --set synchronous_mode=true"
 
 
@@ -309,6 +331,6 @@ def test_an_existing_kafka_cluster_gets_its_minimum(protocol, has_step):
     }
     write_compose(Path(), {"controller": {}, "db": {"environment": environment}})
     override = write(make_part(kafka.LONE_LEADER.change, KAFKA, ["controller", "db"]))
-    assert "kafka-configs.sh" in override.cautions[0]
+    assert is_locked() and ("confirm" in list_kinds(override)) is not has_step
     command = "--bootstrap-server db:19092 --entity-type brokers --entity-default --alter --add-config min.insync.replicas=2"
     assert [step.services for step in override.steps if " ".join(step.arguments).endswith(command)] == ([("db",)] if has_step else [])

@@ -1,19 +1,25 @@
 """A shell follows the steps against an imitation of Docker and Compose, in which each container is a folder."""
 
+import re
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.core.fix_steps import format_steps
 from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
 from testkit.harness.copies import write_compose
 from tests.harness.run.overrides.made_up_parts import OFFICIAL, go_without_compose, install, make_part, write
 
 # A container's files are in NAME/files, and NAME/running has those that its server found when it started. Only `up` hands on NAME/volume.
+# `compose run` has left a further container of each service.
 DOCKER = """
 set -e
+case $1 in
+    ps) printf 'one\\ntwo\\n'; exit ;;
+    inspect) exit ;;
+    volume) touch unlocked; exit ;;
+esac
 if [ "$1" = cp ]; then
     case $2 in
         -) exec tar -x -C "${3%%:*}/files${3#*:}" ;;
@@ -23,16 +29,17 @@ fi
 shift
 while [ "$1" = -f ]; do shift 2; done
 command=$1; shift
-[ "$command" != exec ] || { echo "$*" >> executed; exit; }
+[ "$command" != exec ] || { echo "$*" | head -n 1 >> executed; exit; }
 options=" "
 while [ "${1#-}" != "$1" ]; do options="$options$1 "; shift; done
 has() { case $options in *" $1 "*) ;; *) false ;; esac; }
 for name in ${*:-one two}; do
     case $command in
-        ps) if has -a || [ -e $name/running ]; then echo $name; fi ;;
+        ps) if has -a || [ -e $name/running ]; then echo $name; echo $name-run-1; fi ;;
         stop) rm -f $name/running ;;
         rm) has -v || mv $name/volume dangling-$name; rm -r $name ;;
-        up) [ -e $name/is-new ] || { rm -rf $name/files $name/running; mkdir -p $name/files/data; touch $name/is-new; }
+        up) test -e unlocked
+            [ -e $name/is-new ] || { rm -rf $name/files $name/running; mkdir -p $name/files/data; touch $name/is-new; }
             has --no-start || [ -e $name/running ] || grep -rh . $name/files > $name/running || true ;;
     esac
 done
@@ -54,7 +61,7 @@ def project(tmp_path, monkeypatch):
 
 
 def follow(override):
-    subprocess.run(["sh", "-c", "\n".join(format_steps(override.steps, override.compose))], check=True, timeout=20)
+    subprocess.run(["sh", "-c", override.steps_command], check=True, timeout=20)
 
 
 @pytest.mark.parametrize("folders", [FOLDERS, {"one": "/data", "two": "/data"}], ids=["nested", "equal"])
@@ -72,17 +79,9 @@ def test_each_server_starts_with_its_own_data_and_no_volume_is_lost(folders, has
     assert Path("two/volume").exists()
 
 
-def test_every_redis_container_is_told_to_write_its_file_with_the_callers_password():
-    follow(write(make_part(NO_APPEND_ONLY_FILE.change, OFFICIAL, ["one", "two", "two"])))
-    calls = [line.removesuffix(" redis-cli config set appendonly yes") for line in Path("executed").read_text().splitlines()]
-    assert calls[::2] == [f"-T -e REDISCLI_AUTH {container}" for container in ("one", "two", "--index=2 two")]
-
-
-@pytest.mark.parametrize("state", ["in_progress", "scheduled"])
-def test_the_steps_wait_while_redis_writes_that_file(monkeypatch, state):
-    complete = "aof_enabled:1\\naof_last_bgrewrite_status:ok"  # Redis says so from the start
-    install(monkeypatch, "redis-cli", f"printf '{complete}\\n'; [ -e waited ] || echo aof_rewrite_{state}:1")
-    install(monkeypatch, "sleep", "touch waited")
-    wait = write(make_part(NO_APPEND_ONLY_FILE.change, services=["one"])).steps[1]
-    subprocess.run(wait.arguments, check=True, timeout=20)
-    assert Path("waited").exists()
+def test_every_redis_container_is_checked_and_told_to_write_its_file_with_the_callers_password():
+    subject = {"event": "subject", "with_data": list(FOLDERS), "data_folders": {name: ["/data"] for name in FOLDERS}}
+    follow(write(make_part(NO_APPEND_ONLY_FILE.change, OFFICIAL | {"mounts": {"/data": False}}, ["one", "two", "two"], events=[subject])))
+    calls = [line.partition(" sh -c ")[0] for line in Path("executed").read_text().splitlines()]
+    assert all("-e REDISCLI_AUTH" in call for call in calls)
+    assert [re.sub(r"-T|-e \w+", "", call).split() for call in calls] == [["one"], ["two"], ["--index=2", "two"]] * 2

@@ -28,12 +28,12 @@ def folder(tmp_path, monkeypatch):
     go_without_compose(monkeypatch)
 
 
-def list_steps(ids):
+def list_steps(ids, launch=CONFLUENT):
     shared = {"KAFKA_LISTENERS": "PLAINTEXT://:9092", "KAFKA_PROCESS_ROLES": "broker"}
     services = {f"kafka{index}": {"environment": shared | {"KAFKA_NODE_ID": id_}} for index, id_ in enumerate(ids)}
     services["controller"] = {"environment": {"KAFKA_NODE_ID": "9", "KAFKA_PROCESS_ROLES": "controller"}}
     write_compose(Path(), services)
-    return write(make_part(REPLICATE, CONFLUENT, list(services))).steps
+    return write(make_part(REPLICATE, launch, list(services))).steps
 
 
 def extend_topics(ids, partitions, reassign=REASSIGN):
@@ -70,4 +70,14 @@ def test_the_minimum_is_raised_only_after_the_topics_have_their_replicas():
 
 
 def test_ids_that_are_no_numbers_reach_no_shell():
-    assert list_steps(["1", "2", "3;reboot"]) == []
+    steps = list_steps(["1", "2", "3;reboot"])
+    assert steps[0].kind == "confirm" and not any(step.arguments for step in steps)
+
+
+def test_an_image_without_tools_leaves_the_topics_to_the_user_before_the_lock_opens():
+    steps = list_steps("123", CONFLUENT | {"has_tools": False})
+    assert steps[0].kind == "confirm" and not any(step.arguments for step in steps)
+
+
+def test_no_tool_opens_the_port_of_the_servers_monitor():
+    assert {"JMX_PORT=", "KAFKA_OPTS=", "KAFKA_JMX_OPTS="} <= set(list_steps("123")[0].arguments)

@@ -120,7 +120,8 @@ def test_a_replica_that_is_ahead_of_the_binary_log(project):
 
 
 @pytest.mark.parametrize("command", ["-js -sd /data", "-c /etc/nats/nats.conf"], ids=["flags", "file"])
-def test_nats(project, command):
+def test_nats(project, monkeypatch, command):
+    use_compose("current", monkeypatch)  # the image has no shell
     accounts = f'accounts {{ $SYS {{ users: [{{user: admin, pass: "{PASSWORD}"}}] }} }}'
     (project / "nats.conf").write_text(f"jetstream {{ store_dir: /data, sync_interval: 1m }}\n{accounts}\n")
     volumes = ["/data", "./nats.conf:/etc/nats/nats.conf:ro"]

@@ -13,6 +13,7 @@ import pymysql
 import pytest
 import redis
 
+from splitbrain.harness.core.fix_steps import CONFIRMATION
 from splitbrain.targets.mariadb.fixes import PERSISTED_SQL
 from testkit.harness.copies import use_compose, write_compose
 from testkit.harness.docker_clusters import docker_unavailable_reason
@@ -116,6 +117,7 @@ def test_a_nats_cluster_that_stores_below_tmp(project, monkeypatch):
     common = {"image": build_stand_in("nats"), "volumes": ["./nats.conf:/etc/nats/nats.conf:ro"]}
     write_compose(Path(), {name: common | {"command": f"-c /etc/nats/nats.conf --name {name}"} for name in names})
     project.assess("power-cut")
+    monkeypatch.setenv(CONFIRMATION, "yes")  # no stream is in memory
 
     def use_streams(use):
         async def connect_and_use():

@@ -1,5 +1,6 @@
 """The printed steps, run by a shell with Compose alone, apply an override and keep the data."""
 
+import os
 import subprocess
 import uuid
 from pathlib import Path
@@ -7,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.clusters.docker.copies.program import Compose
-from splitbrain.harness.core.fix_steps import format_steps
 from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
 from testkit.harness.copies import COMPOSE_VERSIONS, use_compose, write_compose
@@ -25,7 +25,7 @@ def run(*words):
 
 
 @pytest.mark.parametrize("version", COMPOSE_VERSIONS)
-def test_redis_keeps_its_keys_through_a_new_volume_and_an_append_only_file(tmp_path, monkeypatch, version):
+def test_a_plain_up_is_refused_and_the_steps_keep_the_keys_of_redis(tmp_path, monkeypatch, version):
     if why := docker_unavailable_reason():
         pytest.skip(why)
     use_compose(version, monkeypatch)
@@ -35,7 +35,8 @@ def test_redis_keeps_its_keys_through_a_new_volume_and_an_append_only_file(tmp_p
     # Without snapshots, the keys are only in memory.
     service = {"image": build_stand_in("redis"), "command": f'redis-server --save "" --requirepass {PASSWORD}', "volumes": ["/data"]}
     write_compose(Path(), {"db": service})
-    part = make_part(NO_APPEND_ONLY_FILE.change, services=["db"])
+    subject = {"event": "subject", "with_data": ["db"], "data_folders": {"db": ["/data"]}}
+    part = make_part(NO_APPEND_ONLY_FILE.change, services=["db"], events=[subject])
     part.fixes.append(Fix("it is in no named volume", "Mount one", nodes=["n1"], change=Change("volume", ("/data",))))
     override = write(part)
     compose = Compose().program
@@ -47,9 +48,13 @@ def test_redis_keeps_its_keys_through_a_new_volume_and_an_append_only_file(tmp_p
 
     try:
         assert ask("set", "basket", "full") == "OK"
-        run("sh", "-c", "\n".join(format_steps(override.steps, override.compose)))
+        assert subprocess.run([*override.compose, "up", "-d"], timeout=90).returncode
+        run(*override.compose, "ps")
+        assert ask("get", "basket") == "full"
+        run("sh", "-c", override.steps_command)
         assert ask("get", "basket") == "full"
         assert ask("config", "get", "appendfsync").split() == ["appendfsync", "always"]
     finally:
         run(*override.compose, "down", "--volumes", "--timeout=1")
-        run("docker", "volume", "rm", "--force", old_volume)
+        locks = run("docker", "volume", "ls", "-q", f"--filter=name={os.environ['COMPOSE_PROJECT_NAME']}_").split()
+        run("docker", "volume", "rm", "--force", old_volume, *locks)

@@ -21,7 +21,16 @@ from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.postgres import fixes as postgres
 from testkit.harness.copies import write_compose
-from tests.harness.run.overrides.made_up_parts import OFFICIAL, SYNC, go_without_compose, make_part, read_changed, write
+from tests.harness.run.overrides.made_up_parts import (
+    OFFICIAL,
+    SYNC,
+    go_without_compose,
+    make_part,
+    read_changed,
+    read_fix,
+    run_preludes,
+    write,
+)
 
 SYNCHRONOUS = Change("patroni", ("bootstrap.dcs.synchronous_mode=true",))
 FLAGS = ["--appendfsync", "always"]
@@ -178,7 +187,7 @@ def test_a_risk_that_would_lose_the_same_writes_is_fixed_too():
     write_compose(Path(), {"db": {}})
     risk = {"mechanisms": ["crash"], "says": "", "action": "Also", "change": {"program": "redis", "settings": ["a=b"], "caution": "Care"}}
     override = write(make_part(events=[{"event": "risks", "found": [{"risk": risk, "client": False, "nodes": ["n2"]}]}]))
-    assert (override.applied, override.cautions) == (["Fix it", "Also"], ["Care"])
+    assert (override.applied, override.cautions[-1]) == (["Fix it", "Also"], "Care")
     assert start(read_changed()) == [*FLAGS, "--a", "b"]
 
 
@@ -278,11 +287,38 @@ def test_an_included_script_with_variables_is_not_repeated_even_if_they_are_unse
     assert not override.file and "included" in override.unapplied["Fix it"]
 
 
-def test_patronis_file_is_replaced_by_a_changed_copy():
+def test_patronis_file_is_replaced_by_a_changed_copy_inside_the_override():
     launch = {"config_path": "/home/postgres0.yml", "config_text": "bootstrap: {dcs: {ttl: 5}}"}
-    (mount,) = change_service({}, SYNCHRONOUS, launch)["volumes"]
-    assert mount["target"] == "/home/postgres0.yml"
-    assert yaml.safe_load(Path(mount["source"]).read_text()) == {"bootstrap": {"dcs": {"ttl": 5, "synchronous_mode": True}}}
+    (use,) = change_service({}, SYNCHRONOUS, launch)["configs"]
+    assert use["target"] == "/home/postgres0.yml"
+    assert yaml.safe_load(read_fix()["configs"][use["source"]]["content"]) == {"bootstrap": {"dcs": {"ttl": 5, "synchronous_mode": True}}}
+    assert sorted(os.listdir("run")) == ["events.jsonl", "fix.yaml"]
+
+
+@pytest.mark.parametrize(
+    ("version", "service"), [((1, 29, 2), {}), ((5, 0, 0), {"read_only": True}), ((5, 0, 0), {"volumes": ["./own:/home"]})]
+)
+def test_no_file_is_promised_that_compose_cannot_put_into_the_container(monkeypatch, version, service):
+    go_without_compose(monkeypatch, version)
+    write_compose(Path(), {"db": service})
+    assert not write(make_part(SYNCHRONOUS, {"config_path": "/home/p.yml", "config_text": "scope: a"})).file
+
+
+def test_patroni_merges_the_users_file_with_one_that_the_override_writes(monkeypatch):
+    go_without_compose(monkeypatch, (1, 29, 2))
+    changed = change_service({"command": "patroni /conf/p.yml"}, SYNCHRONOUS, {"config_path": "/conf/p.yml"})
+    for _ in range(2):  # at each start
+        assert run_preludes(changed, Path.cwd()) == 0
+    own, added = sorted(Path(changed["command"].removeprefix("patroni /tmp/")).iterdir())
+    assert own.readlink() == Path("/conf/p.yml")
+    assert yaml.safe_load(added.read_text()) == {"bootstrap": {"dcs": {"synchronous_mode": True}}}
+    assert sorted(os.listdir("run")) == ["events.jsonl", "fix.yaml"]
+
+
+def test_a_second_override_adds_its_flags_behind_a_prelude():
+    changed = change_service({"command": "--port 1"}, Change("redis", ("appendonly=yes",)))
+    assert write(make_part(folder="next"), "run/fix.yaml").unapplied == {}
+    assert start(changed | read_changed("next")) == ["--port", "1", "--appendonly", "yes", *FLAGS]
 
 
 def test_patronis_password_is_never_copied():
@@ -292,14 +328,21 @@ def test_patronis_password_is_never_copied():
     assert os.listdir("run") == ["events.jsonl"]
 
 
+@pytest.mark.parametrize("has_shell", [False, True])
 @pytest.mark.parametrize("path", ["", "/etc/nats/own.conf"])
-def test_nats_keeps_the_file_that_may_name_its_data_folder(path):
-    launch = {"entrypoint": ["/nats-server"], "command": ["-c", path] if path else ["-js"], "config_path": path}
+def test_nats_keeps_the_file_that_may_name_its_data_folder(path, has_shell):
+    launch = {"entrypoint": ["/nats-server"], "command": ["-c", path] if path else ["-js"], "config_path": path, "has_shell": has_shell}
     changed = change_service({}, Change("nats", ("sync_interval=always",)), launch)
-    (mount,) = changed["volumes"]
-    assert changed["command"] == [*launch["command"], "--config", mount["target"]]
-    text = Path(mount["source"]).read_text()
-    included = [os.path.join(os.path.dirname(mount["target"]), name) for name in re.findall(r'^include "(.*)"', text, re.MULTILINE)]
+    *command, target = changed["command"]
+    assert command == [*launch["command"], "--config"] and "volumes" not in changed
+    if has_shell:
+        assert run_preludes(changed, Path.cwd()) == 0
+        text = Path(target.removeprefix("/tmp/")).read_text()
+    else:
+        (use,) = changed["configs"]
+        assert use["target"] == target
+        text = read_fix()["configs"][use["source"]]["content"]
+    included = [f"{os.path.dirname(target).rstrip('/')}/{name}" for name in re.findall(r'^include "(.*)"', text, re.MULTILINE)]
     assert list(map(os.path.normpath, included)) == ([path] if path else [])
     assert "sync_interval: always" in text
 
@@ -348,7 +391,7 @@ def test_kafkas_brokers_and_controllers_get_their_images_variable(path, prefix):
     part.fixes[0].nodes = ["n1"]
     write(part)
     changed = {"environment": {f"{prefix}_MIN_INSYNC_REPLICAS": "2"}}
-    assert yaml.safe_load(Path("run/fix.yaml").read_text())["services"] == {"db": changed, "controller": changed}
+    assert {name: read_changed(name=name) for name in read_fix()["services"]} == {"db": changed, "controller": changed}
 
 
 @pytest.mark.parametrize("launch", [{"variables": []}, {"config_path": "/my.properties"}, {"config_obstacle": "is mounted"}])
@@ -364,6 +407,6 @@ def test_a_restart_policy_needs_no_node_and_joins_the_other_changes():
     part = make_part()
     part.fixes.append(Fix("they stay down", "Restart them", change=Change("restart", ("app=any", "db=unless-stopped"))))
     assert write(part).unapplied == {}
-    services = yaml.safe_load(Path("run/fix.yaml").read_text())["services"]
+    services = {name: read_changed(name=name) for name in ("app", "db")}
     assert services["app"] == {"deploy": {"restart_policy": {"condition": "any", "max_attempts": 0}}}
     assert (services["db"]["restart"], start(services["db"])) == ("unless-stopped", FLAGS)

@@ -10,7 +10,7 @@ import pytest
 from splitbrain.harness.clusters.docker.anonymous_volumes import OWNS
 from splitbrain.harness.clusters.docker.attach import NUMBER, SERVICE
 from splitbrain.harness.clusters.docker.copies import applier, change_steps, waiting
-from splitbrain.harness.core.fix_steps import KEEP_CREATED, REDIS_PASSWORD, Step
+from splitbrain.harness.core.fix_steps import KEEP_CREATED, LOCK_KEY, REDIS_PASSWORD, Step
 from splitbrain.harness.core.protocols.applying import CHANGE_APPLIED, CHANGE_DOUBT
 from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.copies import Copy, PendingChange
@@ -61,11 +61,11 @@ class Rehearsal:
     def execute(self, engine, container, arguments, variables, *_):
         return self.answer_step(variables) if arguments[0] == "convert" else SUCCESS
 
-    def play(self, *steps):
+    def play(self, *steps, locked_file=""):
         """Return the last event of each kind."""
         for name in ("compose", "changed"):
             (self.folder / f"{name}.json").write_text(json.dumps({"x-form": name, "services": {"db": {}, "web": {}}}))
-        change = PendingChange("change.yaml", str(self.folder / "changed.json"), ("db",), steps)
+        change = PendingChange("change.yaml", str(self.folder / "changed.json"), ("db",), steps, locked_file)
         disks = {"added": {"db": {"/data": ["/data"]}}, "backings": {"db": {"/data": "layer"}}}
         copy = Copy("abc123", "sb-abc123", str(self.folder / "compose.json"), disks=disks, change=change)
         engine = self.engine
@@ -146,6 +146,34 @@ def test_nothing_follows_a_failed_step(rehearsal):
     events = rehearsal.play(make_exec())
     assert (rehearsal.ups, list(events)) == ([], [CHANGE_APPLIED])
     assert REASON in events[CHANGE_APPLIED]["failed_step"]
+
+
+REFUSAL = Completed(1, "", f'external volume "sb-abc123_{LOCK_KEY}1" not found')
+
+
+def play_locked(rehearsal, monkeypatch, plain_up):
+    monkeypatch.setattr(change_steps, "Compose", lambda: SimpleNamespace(run=plain_up))
+    return rehearsal.play(Step("confirm", "Save", ("db",)), Step("unlock", "Unlock"), locked_file="locked.json")
+
+
+def test_a_locked_override_is_rehearsed_with_a_plain_up_and_then_with_its_steps(rehearsal, monkeypatch):
+    plain_up = MagicMock(return_value=REFUSAL)
+    change = play_locked(rehearsal, monkeypatch, plain_up)[CHANGE_APPLIED]
+    assert [call.args[0] for call in plain_up.call_args_list] == [["--file=locked.json", "up", "-d"]]
+    assert (change["refused_up"], change["steps"], rehearsal.ups) == (True, 2, [("changed", [])])
+
+
+def test_a_lock_that_compose_ignores_fails_the_rehearsal(rehearsal, monkeypatch):
+    assert "plain `up`" in play_locked(rehearsal, monkeypatch, lambda *_: SUCCESS)[CHANGE_APPLIED]["failed_step"]
+    assert rehearsal.ups == []
+
+
+def test_a_refusal_that_comes_after_a_replacement_does_not_pass(rehearsal, monkeypatch):
+    def refuse_late(*_):
+        rehearsal.containers["web"] = make_container("web", "new")
+        return REFUSAL
+
+    assert CHANGE_DOUBT in play_locked(rehearsal, monkeypatch, refuse_late)
 
 
 def test_up_keeps_the_containers_that_a_step_has_created(rehearsal):

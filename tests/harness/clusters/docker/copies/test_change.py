@@ -11,6 +11,7 @@ from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.copies.change_data import DataFolders, explain_emptying
 from splitbrain.harness.clusters.docker.copies.change_design import list_changed_services, merge_change
 from splitbrain.harness.clusters.docker.copies.change_file import check_change, read_steps
+from splitbrain.harness.clusters.docker.copies.change_lock import add_locks
 from splitbrain.harness.clusters.docker.copies.change_preparation import design_change
 from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
 from splitbrain.harness.clusters.docker.copies.networks import BRIDGE_NAME
@@ -21,6 +22,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.fix_steps import STEPS_KEY, Step
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.copies import CopySource
+from splitbrain.harness.run.overrides.lock import Lock
 from testkit.harness.copies import write_compose
 from testkit.programs import require_program
 
@@ -82,6 +84,15 @@ def test_a_volume_with_another_name_is_a_new_one_and_not_the_originals(design):
     first, changed, change = design({}, volumes={"data": {"name": "production", "external": True}})
     assert change.replaced == ["db"]
     assert find_source(changed, "db", "/data") not in (find_source(first, "db", "/data"), "production")
+
+
+def test_a_copy_has_a_lock_only_for_the_plain_up_and_never_the_originals(design):
+    lock = Lock("1", "shop")
+    _, changed, change = design({"db": {"restart": "always", "volumes": [lock.mount]}}, volumes={lock.key: lock.definition})
+    assert lock.key not in json.dumps(changed)
+    locked = add_locks(changed, change.locks, "sb-abc123")
+    assert lock.mount in locked["services"]["db"]["volumes"]
+    assert locked["volumes"][lock.key] == {"external": True, "name": f"sb-abc123_{lock.key}"}
 
 
 def test_a_volume_with_another_key_is_the_same_one(design, tmp_path):

@@ -1,0 +1,102 @@
+"""Keeps what a new container of Redis would lose: a snapshot that it ignores, and logins that were set while the old one ran."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+
+from splitbrain.harness.clusters.docker.launches import ServiceLaunch
+from splitbrain.harness.core.fix_steps import REDIS_PASSWORD, START_ARGUMENTS, Step
+from splitbrain.harness.run.overrides.preludes import add_prelude
+from splitbrain.harness.run.overrides.services import Service
+
+APPEND_ONLY = "appendonly=yes"
+SERVERS = ("redis-server", "valkey-server")
+DEFAULT_PORT = 6379
+LOGINS_CONFIRMED = "LOGINS_ARE_IN_FILES"
+
+# With appendonly, Redis reads only that file, which may begin with a snapshot. The snapshot is the later one if the server has run without
+# the override. It counts from when it was begun, since writes go on meanwhile. A mere restart of the container compares no clocks.
+ADOPT_SNAPSHOT = r"""# Makes the snapshot the append-only file, if there is none yet or only an older one.
+[ ! -e /tmp/.snapshot-was-checked ] || exit 0
+if cd {folder} 2>/dev/null && [ -s dump.rdb ]; then
+  if [ -e appendonly.aof ] || [ -e appendonlydir ]; then
+    written=$(stat -c %Y appendonly.aof appendonlydir/* 2>/dev/null | sort -n | tail -n 1)
+    begun=$({product}-check-rdb dump.rdb | sed -n "s/.*FIELD ctime = '\([0-9]*\)'/\1/p")
+    if [ -n "$written" ] && [ "${{begun:-0}}" -gt "$written" ] && [ "$(stat -c %Y dump.rdb)" -gt "$written" ]; then
+      rm -rf older-aof; mkdir older-aof; chown "$(stat -c %u:%g dump.rdb)" older-aof 2>/dev/null || true
+      [ ! -e appendonlydir/appendonly.aof.manifest ] || mv appendonlydir older-aof
+      [ ! -e appendonly.aof ] || mv appendonly.aof older-aof
+    fi
+  fi
+  if [ ! -e appendonly.aof ] && [ ! -e appendonlydir ] && ! ln dump.rdb appendonly.aof 2>/dev/null; then
+    cp -p dump.rdb appendonly.tmp; sync; mv appendonly.tmp appendonly.aof
+  fi
+fi
+touch /tmp/.snapshot-was-checked 2>/dev/null || true
+"""
+
+# The client's exit code does not show an error of the server. With TLS, it presents the server's own certificate to that server.
+CONNECT = r"""client=$1 port=$2 tls=
+fail() { echo "$1" >&2; exit 1; }
+ask() { "$client" -p "$port" $tls "$@" | tr -d "\r"; }
+files=$(printf "%s\n" "$START_ARGUMENTS" | grep -oE "[[:alnum:]_./-]+\.conf"; ls /opt/bitnami/*/etc/*.conf 2>/dev/null)
+path() { { grep -hv "^#" $files /dev/null; echo "$START_ARGUMENTS"; } 2>/dev/null | sed -n "s/.*$1[\" ]*\([^\" ]*\).*/\1/p" | tail -n 1; }
+[ -n "$(ask ping 2>/dev/null)" ] || [ -z "$(path "tls-cert-file ")" ] ||
+  tls="--tls --insecure --cert $(path "tls-cert-file ") --key $(path "tls-key-file ")"
+answer=$(ask ping)
+[ "$answer" = PONG ] || fail "Redis answers: ${answer:-nothing}"
+"""
+
+# Redis counts the calls of each command, before version 7 without its subcommand. So most servers show that no login was changed.
+# A file that was written in the container's own layer does not outlast it.
+CHECK = r"""if ask info replication | grep -q master_link_status:down; then fail "This replica has no link to its primary."; fi
+[ "$LOGINS_ARE_IN_FILES" != yes ] || exit 0
+refuse() { fail "$1 may exist only in the running server. Put it into your files, export LOGINS_ARE_IN_FILES=yes, and repeat."; }
+calls=$(ask info commandstats)
+called() { echo "$calls" | grep -Eq "^cmdstat_($1):"; }
+called "ping" || refuse "A login"
+given=$(env | grep -v ^REDISCLI_AUTH=; cat /run/secrets/* 2>/dev/null; for file in $files; do
+  [ "$file" -nt /.dockerenv ] && [ "$(stat -c %d "$file")" = "$(stat -c %d /.dockerenv)" ] || grep -v "^#" "$file" 2>/dev/null; done)
+has() { printf "%s\n" "$given" | grep -q "$@"; }
+if called "config|config.set|config.resetstat"; then for name in requirepass masterauth; do
+  reply=$(ask config get $name); value=$(printf "%s\n" "$reply" | sed -n 2p)
+  [ "$reply" = $name ] || { [ -n "$value" ] && has -iE "$name|BITNAMI_APP_NAME" && has -wF -e "$value"; } || refuse "The value of $name"
+done; fi
+if called "acl.setuser|acl.deluser" && ! called "acl.save"; then refuse "What ACL SETUSER or DELUSER has changed"; fi
+if called "acl|config.resetstat" && ! has -i aclfile; then for user in $(ask acl users); do
+  [ "$user" = default ] || has -wF "user $user" || refuse "The user $user"
+done; fi
+"""
+
+WRITE_FILE = r"""ask config set appendonly yes
+while ask info persistence | grep -Eq "^aof_rewrite_(in_progress|scheduled):1"; do sleep 1; done
+ask info persistence | grep -Ec "^aof_(enabled:1|last_bgrewrite_status:ok)" | grep -qx 2 || fail "The file was not written."
+"""
+
+
+def adopt_snapshot(service: Service, folder: str) -> None:
+    """Let a server that gets an append-only file start with its snapshot in this folder, whenever that has the later data."""
+    add_prelude(service, ADOPT_SNAPSHOT.format(folder=shlex.quote(folder), product=_name_product(service.launch)))
+
+
+def list_checks(launch: ServiceLaunch, containers: int) -> Iterator[Step]:
+    """Yield the steps that fail if a new container would lack a login of the running server, or a replica is cut off."""
+    says = f"Check the logins and the replication of {launch.service}. If it has a password, first export that as {REDIS_PASSWORD}"
+    for index in range(1, containers + 1):
+        yield _run_script(launch, index, says, CHECK, LOGINS_CONFIRMED)
+
+
+def list_rewrites(launch: ServiceLaunch, containers: int) -> Iterator[Step]:
+    """Yield the steps after which the running server has all writes in a file, even if it has no time for a snapshot when it stops."""
+    for index in range(1, containers + 1):
+        yield _run_script(launch, index, f"Have {launch.service} write its data to an append-only file", WRITE_FILE)
+
+
+def _run_script(launch: ServiceLaunch, index: int, says: str, script: str, *variables: str) -> Step:
+    arguments = ("sh", "-c", CONNECT + script, "sh", f"{_name_product(launch)}-cli", str(launch.port or DEFAULT_PORT))
+    return Step("exec", says, (launch.service,), arguments, (REDIS_PASSWORD, START_ARGUMENTS, *variables), index)
+
+
+def _name_product(launch: ServiceLaunch) -> str:
+    return "valkey" if launch.server.startswith("valkey") else "redis"

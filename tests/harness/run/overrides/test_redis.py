@@ -1,0 +1,133 @@
+"""The scripts that keep a Redis's data and logins run in a real shell, with imitations of its tools."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.clusters.docker.launches import ServiceLaunch
+from splitbrain.harness.core.fix_steps import REDIS_PASSWORD, START_ARGUMENTS
+from splitbrain.harness.run.overrides.redis import LOGINS_CONFIRMED, list_checks, list_rewrites
+from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
+from testkit.harness.copies import write_compose
+from tests.harness.run.overrides.made_up_parts import go_without_compose, install, make_part, read_changed, run_preludes, write
+
+PASSWORD = "walnut-4-lantern"
+LAUNCH = ServiceLaunch("db")
+# Each answer is in a file that is named after the question. Only a client with the right certificate gets any.
+CLIENT = """shift 2; given=; while [ "${1#--}" != "$1" ]; do case $1 in --cert|--key) given="$given $2"; shift;; esac; shift; done
+[ "$given" = "${CERTIFICATE:-}" ] && cat "$*" 2>/dev/null"""
+COMPLETE = "aof_enabled:1\r\naof_rewrite_in_progress:0\r\naof_last_bgrewrite_status:ok\r"
+MANIFEST = "appendonlydir/appendonly.aof.manifest"
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    install(monkeypatch, "redis-cli", CLIENT)
+    Path("ping").write_text("PONG\r\n")
+
+
+def succeeds(steps, answers, arguments="redis-server", **variables):
+    for question, answer in answers.items():
+        Path(question).write_text(f"{answer}\n")
+    variables |= {"PATH": os.environ["PATH"], REDIS_PASSWORD: PASSWORD, START_ARGUMENTS: arguments}
+    return subprocess.run(next(steps).arguments, env=variables, timeout=20).returncode == 0
+
+
+def describe_server(calls, password="", users="default"):
+    return {
+        "info commandstats": "".join(f"cmdstat_{name}:calls=1\r\n" for name in ["ping", *calls]),
+        "config get requirepass": f"requirepass\n{password}",
+        "config get masterauth": "masterauth\n",
+        "acl users": users,
+    }
+
+
+@pytest.mark.parametrize(
+    ("server", "arguments", "variables", "passes"),
+    [
+        (describe_server(["config|get", "acl|whoami"], PASSWORD), "/start.sh", {}, True),
+        (describe_server(["config|set"]), "redis-server", {}, True),
+        (describe_server(["config|set"], PASSWORD), "redis-server", {}, False),
+        (describe_server(["config"], PASSWORD), "redis-server", {"UNUSED": PASSWORD}, False),
+        (describe_server(["config|set"], PASSWORD), "--requirepass other", {}, False),
+        (describe_server(["config|set"], PASSWORD), f"--requirepass {PASSWORD}", {}, True),
+        (describe_server(["config|set"], PASSWORD), "-c redis-server --requirepass $WORD", {"WORD": PASSWORD}, True),
+        (describe_server(["config|set"], PASSWORD), "redis-server", {LOGINS_CONFIRMED: "yes"}, True),
+        (describe_server(["config|set"]) | {"config get masterauth": f"masterauth\n{PASSWORD}"}, "redis-server", {}, False),
+        (describe_server(["acl|setuser"]), "redis-server", {}, False),
+        (describe_server(["acl|setuser", "acl|save"]), "--aclfile users.acl", {}, True),
+        (describe_server(["acl"], users="app\ndefault"), "redis-server", {}, False),
+        (describe_server(["acl"], users="app\ndefault"), "--user app on", {}, True),
+        (describe_server([]) | {"info commandstats": "NOPERM"}, "redis-server", {}, False),
+        (describe_server([]) | {"ping": "NOAUTH Authentication required."}, "redis-server", {}, False),
+        (describe_server([]) | {"info replication": "master_link_status:down"}, "redis-server", {}, False),
+    ],
+)
+def test_the_steps_end_if_a_login_may_exist_only_in_the_running_server(server, arguments, variables, passes):
+    assert succeeds(list_checks(LAUNCH, 1), server, arguments, **variables) is passes
+
+
+@pytest.mark.parametrize("arguments", ["--tls-cert-file /c.pem --tls-key-file /k.pem --tls-key-file-pass x", "redis-server own.conf"])
+def test_the_client_speaks_tls_with_the_servers_certificate(arguments):
+    Path("own.conf").write_text('tls-cert-file "/c.pem"\ntls-key-file /k.pem\n# tls-key-file redis.key\n')
+    assert succeeds(list_rewrites(LAUNCH, 1), {"info persistence": COMPLETE}, arguments, CERTIFICATE=" /c.pem /k.pem")
+
+
+@pytest.mark.parametrize("reply", [COMPLETE.replace("enabled:1", "enabled:0"), COMPLETE.replace(":ok", ":err"), "NOPERM"])
+def test_the_steps_end_unless_the_append_only_file_is_complete(reply):
+    assert not succeeds(list_rewrites(LAUNCH, 1), {"info persistence": reply})
+
+
+@pytest.mark.parametrize("state", ["in_progress", "scheduled"])
+def test_the_steps_wait_while_redis_writes_that_file(monkeypatch, state):
+    install(monkeypatch, "sleep", "sed -i /aof_rewrite/d 'info persistence'; touch waited")
+    assert succeeds(list_rewrites(LAUNCH, 1), {"info persistence": f"{COMPLETE}\naof_rewrite_{state}:1"})
+    assert Path("waited").exists()
+
+
+@pytest.fixture
+def start(monkeypatch):
+    """Return a function that starts a container of the fixed service, beside a snapshot that was begun at 200 and completed at 300."""
+    go_without_compose(monkeypatch)
+    write_compose(Path(), {"db": {}})
+    write(make_part(NO_APPEND_ONLY_FILE.change))
+    install(monkeypatch, "redis-check-rdb", "echo \"[offset 52] AUX FIELD ctime = '200'\"")
+    write_file("dump.rdb", "snapshot", 300)
+    return lambda: run_preludes(read_changed(), Path.cwd())
+
+
+def write_file(path, text, time):
+    Path(path).parent.mkdir(exist_ok=True)
+    Path(path).write_text(text)
+    os.utime(path, (time, time))
+
+
+def test_the_override_itself_makes_the_snapshot_the_first_append_only_file(start):
+    assert start() == 0
+    assert Path("appendonly.aof").read_text() == Path("dump.rdb").read_text() == "snapshot"
+
+
+@pytest.mark.parametrize("file", [MANIFEST, "appendonly.aof"])
+def test_what_was_written_without_the_override_counts_when_it_returns(start, file):
+    write_file(file, "older", 100)
+    assert start() == 0
+    assert Path("appendonly.aof").read_text() == "snapshot" and not Path("appendonlydir").exists()
+    assert Path("older-aof", file).read_text() == "older"
+
+
+@pytest.mark.parametrize(("file", "time"), [(MANIFEST, 200), (MANIFEST, 250), (MANIFEST, 400), ("appendonlydir/own.manifest", 100)])
+def test_a_snapshot_never_replaces_a_file_that_may_have_later_writes(start, file, time):
+    write_file(file, "later", time)
+    assert start() == 0
+    assert Path(file).read_text() == "later" and not Path("appendonly.aof").exists()
+
+
+def test_a_restart_of_the_same_container_trusts_no_clock(start):
+    write_file(MANIFEST, "later", 400)
+    start()
+    write_file(MANIFEST, "after the clock was set back", 100)
+    assert start() == 0
+    assert Path(MANIFEST).exists()
