@@ -14,9 +14,11 @@ from typing import Any, NamedTuple
 from docker.errors import APIError
 
 from splitbrain.harness.clusters.docker.address_restore import NetworkAddresses, read_addresses
-from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.engine import LABEL, Engine
 
 NOT_RUNNING_STATUS = 409  # the Engine's HTTP status for `top` on a container that is not running
+DEFAULT_GRACE_S = 10  # Docker's, unless the Engine has another
+ADDED_GRACE_LABEL = f"{LABEL}.added-grace"  # on a copy's container whose `stop_grace_period` is not the user's
 
 
 class ContainerSnapshot(NamedTuple):
@@ -110,7 +112,7 @@ class Inspector:
             host_endpoints=self._list_host_endpoints(owner),
             names=_list_names(owner, networks) if addresses else (),
             subnets=_list_subnets(each for each in networks.values() if str(each.get("NetworkID"))[:12] in bridges),
-            stop_grace_s=inspection["Config"].get("StopTimeout"),
+            stop_grace_s=read_stop_grace_s(inspection["Config"]),
         )
 
     def _list_host_endpoints(self, inspection: Mapping[str, Any]) -> tuple[tuple[str, str, int], ...]:
@@ -186,6 +188,11 @@ def _writable_mounts(mounts: Sequence[Mapping[str, Any]]) -> tuple[str, ...]:
     """Return the writable mounts, volumes first, since they are on the disk to slow down. `folders.py` decides what may be damaged."""
     sortable = [(each.get("Type") != "volume", str(each["Destination"])) for each in mounts if each.get("RW")]
     return tuple(destination for _, destination in sorted(sortable))
+
+
+def read_stop_grace_s(config: Mapping[str, Any]) -> float | None:
+    """Return the `stop_grace_period` that a container's owner has set, or None."""
+    return None if ADDED_GRACE_LABEL in (config.get("Labels") or {}) else config.get("StopTimeout")
 
 
 def _network_mode(inspection: Mapping[str, Any]) -> str:

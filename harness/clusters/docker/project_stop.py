@@ -9,11 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.inspector import DEFAULT_GRACE_S
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.core.protocols.restarts import MAX_GRACE_S
 from splitbrain.harness.core.protocols.target import Node
-
-DEFAULT_GRACE_S = 10  # Docker's
 
 
 def stop_at_once(engine: Engine, containers: NodeContainers, nodes: Sequence[Node], names: Sequence[str]) -> None:

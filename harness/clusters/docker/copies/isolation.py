@@ -24,6 +24,7 @@ from splitbrain.harness.clusters.docker.copies.original import OriginalSurvey
 from splitbrain.harness.clusters.docker.copies.outside_hosts import describe_outside_hosts
 from splitbrain.harness.clusters.docker.copies.resolve import NOTES, SEPARATOR
 from splitbrain.harness.clusters.docker.copies.service_keys import DROPPED, UNKNOWN, find_refused_settings
+from splitbrain.harness.clusters.docker.inspector import ADDED_GRACE_LABEL, DEFAULT_GRACE_S
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.copies import CopySource
 
@@ -195,6 +196,9 @@ def _isolate_service(blueprint: Blueprint, service: Model) -> None:
         service.pop(key, None)
     # A container cannot read its labels. They are there for programs outside, such as the original's proxy or backup job.
     service["labels"] = OPT_OUT_LABELS | blueprint.make_labels("node")
+    if service.get("stop_grace_period") is None:  # Docker Desktop would allow 1 s, and an Engine may have a default of its own
+        service["stop_grace_period"] = f"{DEFAULT_GRACE_S}s"
+        service["labels"][ADDED_GRACE_LABEL] = "1"
     for section in ("deploy", "build"):  # a container inherits its image's labels
         service.get(section, {}).pop("labels", None)
     if service.get("logging", {}).get("driver") not in LOCAL_LOG_DRIVERS:  # the Engine's default driver may send logs out too

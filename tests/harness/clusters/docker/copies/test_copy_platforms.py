@@ -15,6 +15,7 @@ from splitbrain.harness.clusters.docker.copies import filling
 from splitbrain.harness.clusters.docker.copies.discovery import read_variables
 from splitbrain.harness.clusters.docker.copies.images import ImageSupply
 from splitbrain.harness.clusters.docker.copies.marker import mark_copy
+from splitbrain.harness.clusters.docker.inspector import read_stop_grace_s
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.copies import CopySource
@@ -43,6 +44,13 @@ def test_a_folder_that_is_in_use_may_be_torn(spelling, tmp_path, monkeypatch):
     blueprint = isolate({"db": {"volumes": [f"{tmp_path}:/data:rw"]}})
     filling.fill_private_copies(engine, blueprint)
     assert "live" in str(blueprint.notes)
+
+
+@pytest.mark.parametrize(("settings", "seconds", "owners"), [({}, 10, None), ({"stop_grace_period": "1s"}, 1, 1)])
+def test_a_stop_allows_ten_seconds_on_every_engine_unless_the_file_says_otherwise(settings, seconds, owners):
+    db = isolate({"db": settings}).model["services"]["db"]
+    assert db["stop_grace_period"] == f"{seconds}s"
+    assert read_stop_grace_s({"Labels": db["labels"], "StopTimeout": seconds}) == owners  # without one, a fault's own `limit` applies
 
 
 def test_the_snap_can_read_the_files_that_compose_is_given(tmp_path, monkeypatch):
