@@ -26,6 +26,7 @@ from splitbrain.harness.core.masking import mask_json
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.undecided import Undecided, describe_undecided, select_commonest
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.util.private_folders import create_in_store
 from splitbrain.harness.core.verdict import CUT_SHORT, Reason, Valid, join_reasons
 from splitbrain.harness.experiments.single_run import HistoryRun, RunEnd, run_plan
 from splitbrain.harness.history.read import read_history
@@ -74,6 +75,9 @@ class SweepRun(HistoryRun):
         super().__init__(setup.revise(store=str(folder)), quiet)
 
     def prepare(self, run_id: str) -> Path:
+        folder = Path(self.setup.plan.store)
+        with report_write_errors(folder.parent, "nothing was started"):
+            create_in_store(folder)
         run = super().prepare(run_id)
         with report_write_errors(run.parent.parent, "nothing was started"):
             mark_latest(run.parent)

@@ -25,6 +25,7 @@ import msgspec
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, SetupError, UsageError
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.util.install import install_hint
+from splitbrain.harness.core.util.private_folders import create_in_store
 from splitbrain.harness.experiments import batch
 from splitbrain.harness.experiments.batch import ChildResult
 from splitbrain.harness.experiments.parcel import Parcel
@@ -199,6 +200,7 @@ def _extract(tar: tarfile.TarFile, store: Path, name: str) -> None:
         parts = PurePosixPath(member.name).parts
         if parts[:1] != (name,) or ".." in parts:
             raise SetupError(f"the run {name} came back with a file outside its folder, {member.name!r}", way_out="check that worker")
+        create_in_store(store / name)
         path = store.joinpath(*parts)
         if member.isdir():
             path.mkdir(parents=True, exist_ok=True)

@@ -22,6 +22,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.util.private_folders import create_in_store
 from splitbrain.harness.experiments.batch import merge_plans
 from splitbrain.harness.experiments.broken import write_broken_target
 from splitbrain.harness.store.plan import Plan, plan_from_mapping
@@ -70,6 +71,7 @@ class Row(msgspec.Struct, forbid_unknown_fields=True):
         if side == "broken":
             assert self.broken is not None, "the row has no such side"
             folder = Path(store) / "broken" / self.slug
+            create_in_store(folder.parent)
             merged["target"] = write_broken_target(merged["target"], self.broken.file, self.broken.line, self.broken.into, folder)
         return plan_from_mapping({**merged, "seed": seed, "store": store, "cluster": cluster}, f"matrix row {self.pattern!r}, {side}")
 

@@ -14,6 +14,7 @@ from typing import TypeVar
 import msgspec
 
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.util.private_folders import create_private_folder
 from splitbrain.harness.store.runs import report_write_errors
 
 T = TypeVar("T")
@@ -35,7 +36,7 @@ def read_rows(path: Path, kind: type[T]) -> list[T]:
 def add_row(path: Path, row: msgspec.Struct) -> None:
     """Append a row. Raise SetupError if the file cannot be written."""
     with report_write_errors(path.parent, "the run itself is stored"):
-        path.parent.mkdir(parents=True, exist_ok=True)
+        create_private_folder(path.parent)
         with path.open("a+b") as file:
             file.seek(max(0, file.tell() - 1))
             truncated = file.read(1) not in (b"", b"\n")  # if so, end that line first
@@ -46,7 +47,7 @@ def replace_rows(path: Path, rows: Sequence[msgspec.Struct]) -> None:
     """Replace all rows atomically. Raise SetupError if the file cannot be written."""
     new = path.with_suffix(".new")
     with report_write_errors(path.parent, "no run was started"):
-        new.parent.mkdir(parents=True, exist_ok=True)
+        create_private_folder(new.parent)
         new.write_bytes(b"".join(msgspec.json.encode(row) + b"\n" for row in rows))
         new.replace(path)
 

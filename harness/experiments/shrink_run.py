@@ -36,6 +36,7 @@ from splitbrain.harness.core.errors import EXIT_INTERRUPTED
 from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.undecided import Undecided, describe_undecided, select_commonest
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.util.private_folders import create_private_folder
 from splitbrain.harness.core.verdict import Sql
 from splitbrain.harness.experiments.attached_series import AttachedSeries, NotRecoveredError
 from splitbrain.harness.experiments.batch import (
@@ -345,7 +346,7 @@ class RunShrinker:
         The last argument is the number of earlier attempts, so that each attempt has a new seed.
         """
         with report_write_errors(self.store, "shrinking was stopped"):
-            self.store.mkdir(parents=True, exist_ok=True)  # the run to shrink may be stored elsewhere
+            create_private_folder(self.store)  # the run to shrink may be stored elsewhere
             scratch = tempfile.TemporaryDirectory(dir=self.store, prefix="shrink-")
         with scratch as folder:
             schedule = Path(folder) / "schedule.toml"

@@ -15,11 +15,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.util.private_folders import create_in_store
 from splitbrain.harness.store.kinds import SWEEP_PREFIX, is_stored_run
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.provenance import store_plan
 
 LATEST = "latest"
+RUN_TIME = re.compile(r"\d{8}T\d{6}-")  # in the name of a run
 MAX_LABEL_CHARS = 60
 EMPTY_STORE_HINT = "it has no runs yet: create some with `splitbrain demo`, or choose another store with --store DIR"
 
@@ -42,7 +44,8 @@ def create_run_folder(store: Path, plan: Plan, run_id: str, target: object = Non
     name = f"{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}-{choose_run_label(plan, target)}-{run_id}"
     folder = store / name
     with report_write_errors(store, "nothing was started"):
-        (folder / "logs").mkdir(parents=True)
+        create_in_store(folder)
+        (folder / "logs").mkdir()
         store_plan(plan, folder / "plan.toml")
         store_checkers(folder, plan)
         if is_latest:
@@ -51,10 +54,14 @@ def create_run_folder(store: Path, plan: Plan, run_id: str, target: object = Non
 
 
 def mark_latest(folder: Path) -> None:
-    """Point the store's `latest` to this folder. Raise OSError if that fails."""
+    """Point the store's `latest` to this folder, unless the user has something of that name there. Raise OSError if that fails."""
+    latest = folder.with_name(LATEST)
+    is_ours = latest.is_symlink() and (RUN_TIME.search(os.readlink(latest)) or is_stored_run(latest))
+    if latest.exists() and not is_ours:
+        return
     link = folder.with_name(f".{LATEST}-{os.urandom(3).hex()}")  # renaming it replaces `latest` atomically
     link.symlink_to(folder.name)
-    os.replace(link, folder.with_name(LATEST))
+    os.replace(link, latest)
 
 
 @contextlib.contextmanager

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.core import defaults
-from splitbrain.harness.core.util.state_folder import is_private, list_state_folders
+from splitbrain.harness.core.util.state_folder import is_private, list_state_folders, prepare_state_folder
 from splitbrain.harness.store.files import read_regular_file, replace_file
 
 PROJECT_MARKS = (".git", ".hg", "pyproject.toml")
@@ -67,8 +67,7 @@ def _write(key: str, content: bytes) -> None:
     _written[key] = content
     for root in list_state_folders():
         with contextlib.suppress(OSError):
-            root.mkdir(mode=0o700, parents=True, exist_ok=True)
-            if is_private(root):
+            if prepare_state_folder(root):
                 (root / key).parent.mkdir(exist_ok=True)
                 replace_file(root / key, content)
                 return

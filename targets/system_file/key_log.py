@@ -11,7 +11,7 @@ import contextlib
 import json
 from pathlib import Path
 
-from splitbrain.harness.core.util.state_folder import is_private, list_state_folders
+from splitbrain.harness.core.util.state_folder import list_state_folders, prepare_state_folder
 from splitbrain.harness.store.files import read_regular_file
 from splitbrain.targets.system_file.replies import ItemId
 
@@ -83,8 +83,7 @@ class KeyLog:
 def _choose_path(run_id: str) -> Path | None:
     for folder in list_state_folders():
         with contextlib.suppress(OSError):
-            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            if is_private(folder):
+            if prepare_state_folder(folder):
                 (folder / "keys").mkdir(exist_ok=True)
                 return folder / "keys" / Path(run_id).name
     return None

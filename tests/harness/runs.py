@@ -46,7 +46,7 @@ def wait_for_phase(store, phase, limit_s=60.0):
     """Wait until the run in a store has reached a phase, and return its folder."""
     end = time.monotonic() + limit_s
     while time.monotonic() < end:
-        if Path(store).is_dir() and any(not path.is_symlink() for path in Path(store).iterdir()):
+        if Path(store).is_dir() and any(not path.is_symlink() and path.is_dir() for path in Path(store).iterdir()):
             folder = find_only_run(store)
             if phase in read_phases(folder):
                 return folder

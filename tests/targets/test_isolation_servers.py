@@ -30,7 +30,7 @@ async def run_table(store, *arguments):
     command = [sys.executable, "-P", "-m", "splitbrain", "run", *arguments, "--isolation-table", "--yes", "--store", str(store)]
     process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
     output = (await process.communicate())[0].decode()
-    (folder,) = store.iterdir()
+    (folder,) = store.glob("*-isolation-*")
     return process.returncode, output, folder, json.loads((folder / "isolation.json").read_text())["cells"]
 
 

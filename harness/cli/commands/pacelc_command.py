@@ -19,6 +19,7 @@ from splitbrain.harness.cli.options import check_seed, parse_key_values
 from splitbrain.harness.cli.plan_options import validate_plan
 from splitbrain.harness.core.errors import EXIT_UNKNOWN, SetupError, UsageError
 from splitbrain.harness.core.undecided import Undecided, describe_undecided
+from splitbrain.harness.core.util.private_folders import create_in_store
 from splitbrain.harness.store.plan import Plan
 
 GIVEN = "given"  # the level defined by -o alone
@@ -119,7 +120,7 @@ def _prepare_plans(arguments: PacelcOptions) -> tuple[dict[str, Plan], Path]:
         check_time(plan, get_failover_time(target))
         plans[level] = plan
     try:
-        folder.mkdir(parents=True)
+        create_in_store(folder)
         (folder / "schedule.toml").write_text(format_pacelc_schedule(arguments.time_limit, arguments.delay_ms))
     except OSError as error:
         raise SetupError(f"{folder} cannot be written: {error.strerror}", "nothing was run", "name another folder: --store DIR") from error

@@ -13,6 +13,7 @@ from typing import Generic, TypeVar
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED
 from splitbrain.harness.core.undecided import Undecided, describe_undecided
+from splitbrain.harness.core.util.private_folders import create_private_folder
 from splitbrain.harness.experiments.batch import forward_signals, raise_if_refused, run_in_parallel
 from splitbrain.harness.experiments.matrix_results import Measurement
 from splitbrain.harness.experiments.result_rows import add_row, find_stored_folder
@@ -70,7 +71,7 @@ class Series(Generic[Result]):
 
     def _write_page(self) -> None:
         with report_write_errors(self.path.parent, "the results of finished runs are kept"):
-            self.path.parent.mkdir(parents=True, exist_ok=True)
+            create_private_folder(self.path.parent)
             self.path.with_suffix(".md").write_text(self.format_page())
 
 

@@ -32,6 +32,7 @@ from splitbrain.harness.core.protocols.target import node_names
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.undecided import describe_undecided
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines, format_count
+from splitbrain.harness.core.util.private_folders import create_in_store
 from splitbrain.harness.experiments.batch import forward_signals
 from splitbrain.harness.experiments.copy_series import open_copy_series
 from splitbrain.harness.experiments.reductions import list_case_faults
@@ -269,7 +270,8 @@ def _store_search_plan(plan: Plan, folder: Path) -> Plan:
             raise UsageError(message, way_out="give this search another name with --name NAME")
         return plan
     with report_write_errors(folder.parent, "nothing was run"):
-        (folder / "runs").mkdir(parents=True, exist_ok=True)
+        create_in_store(folder)
+        (folder / "runs").mkdir(exist_ok=True)
         store_plan(plan, path)
     return plan
 

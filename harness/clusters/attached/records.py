@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any, NamedTuple
 
-from splitbrain.harness.core.util.state_folder import is_private, list_state_folders
+from splitbrain.harness.core.util.state_folder import is_private, list_state_folders, prepare_state_folder
 
 FOLDER = "url-runs"
 MAX_AGE_S = 30 * 86400  # after that, the server of a killed run is probably gone
@@ -36,8 +36,7 @@ def create_record(run_id: str, arguments: Sequence[str], places: Sequence[str], 
     """Record a run, which counts as alive until the returned file is closed. Return None if no state folder can be written."""
     for root in list_state_folders():
         with contextlib.suppress(OSError):
-            root.mkdir(mode=0o700, parents=True, exist_ok=True)
-            if is_private(root):
+            if prepare_state_folder(root):
                 (root / folder).mkdir(exist_ok=True)
                 file = (root / folder / run_id).open("w")
                 fcntl.flock(file, fcntl.LOCK_EX)

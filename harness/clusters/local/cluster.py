@@ -32,6 +32,7 @@ from splitbrain.harness.clusters.commands import run_cancellable, run_local_comm
 from splitbrain.harness.clusters.local.leftovers import OWNER_ENV_VAR, diagnose, kill_leftovers, list_live_runs, process_identity
 from splitbrain.harness.clusters.local.links import RelayLinks
 from splitbrain.harness.clusters.local.net import NETWORK, node_address
+from splitbrain.harness.clusters.local.work_folder import choose_work_folder, remove_work_folders
 from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
 from splitbrain.harness.clusters.recipes import local_programs, python_packages
 from splitbrain.harness.clusters.sdk_variable import direct_assertions
@@ -89,7 +90,7 @@ class LocalCluster(ClusterDefaults, HostDefaults):
         self.running: dict[str, ServiceProcess] = {}
         self.versions = NodeVersions(spec.target)
         self.node_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)  # lock for starts and kills of a node
-        self.root = spec.work.resolve()
+        self.root = choose_work_folder(spec.work, spec.run_id, self.mode == NAMESPACES)
         self.record = str(self.root / "record")  # this run's own record of original values
         self._sdk_folders = {node.name: OutputFolder(str(self.root / node.name / "sdk")) for node in self.nodes}
         self._devices: dict[str, str] = {}
@@ -143,13 +144,16 @@ class LocalCluster(ClusterDefaults, HostDefaults):
     @classmethod
     def heal_run(cls, run_id: str, say: Say) -> tuple[int, int]:
         """Kill the nodes of one run whose process has died."""
-        return kill_leftovers(False, say, only=run_id)
+        counts = kill_leftovers(False, say, only=run_id)
+        remove_work_folders(run_id)
+        return counts
 
     async def up(self) -> None:
         """Create the network and the folders, start the agent."""
         recipe = self.spec.target.recipe()
         assert recipe is not None, "verified by the preflight check"
         self.programs = local_programs(recipe, True, self.spec.say)
+        self.root.mkdir(mode=0o711, parents=True, exist_ok=True)
         if self.spec.needs & EFFECTS_NEEDING_VOLUME:
             await self._make_volumes()
         for node in self.nodes:

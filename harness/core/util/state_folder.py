@@ -7,6 +7,8 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from splitbrain.harness.core.util.private_folders import PRIVATE_MODE, hide_from_git
+
 
 def list_state_folders() -> Iterator[Path]:
     """Yield $XDG_STATE_HOME/splitbrain, and then a temporary folder in case that cannot be written. Neither need exist."""
@@ -17,6 +19,15 @@ def list_state_folders() -> Iterator[Path]:
     temporary = os.environ.get("TMPDIR", "")
     base_hash = hashlib.sha256(base.encode(errors="replace")).hexdigest()[:8]
     yield Path(temporary if os.path.isabs(temporary) else "/tmp", f"splitbrain-state-{os.geteuid()}-{base_hash}")
+
+
+def prepare_state_folder(folder: Path) -> bool:
+    """Create one of the state folders if it is missing, and return whether it can be trusted. Raise OSError if that fails."""
+    folder.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
+    if not is_private(folder):
+        return False
+    hide_from_git(folder)  # a home folder or a CI job's state may lie in a repository
+    return True
 
 
 def is_private(folder: Path) -> bool:

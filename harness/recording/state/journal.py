@@ -17,7 +17,7 @@ from typing import BinaryIO
 import msgspec
 
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.util.state_folder import is_private, list_state_folders
+from splitbrain.harness.core.util.state_folder import is_private, list_state_folders, prepare_state_folder
 from splitbrain.harness.recording.state.restorable import UNTOUCHED
 
 FOLDER = "snapshots"
@@ -90,8 +90,7 @@ def create_folder(kind: str, name: str) -> Path:
     """Create a private folder in the user's state folder. Raise SetupError if there is no place for it."""
     for root in list_state_folders():
         with contextlib.suppress(OSError):
-            root.mkdir(mode=0o700, parents=True, exist_ok=True)
-            if is_private(root):
+            if prepare_state_folder(root):
                 (root / kind).mkdir(mode=0o700, exist_ok=True)
                 (root / kind / name).mkdir(mode=0o700)
                 return root / kind / name

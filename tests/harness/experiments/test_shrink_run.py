@@ -117,7 +117,7 @@ def test_missing_store_is_created_and_an_unwritable_one_is_an_error(tmp_path):
     case = ShrinkCase(Plan("nosuch"), [])
     with pytest.raises(SetupError, match="unknown target 'nosuch'"):  # the attempt was started
         RunShrinker("lost-write", tmp_path / "new" / "store", 1, math.inf, print).run_attempts(case, 1, 0)
-    assert list((tmp_path / "new" / "store").iterdir()) == []
+    assert [path.name for path in (tmp_path / "new" / "store").iterdir()] == [".gitignore"]
     (tmp_path / "file").touch()
     with pytest.raises(SetupError, match=r"the store .*file cannot be written"):
         RunShrinker("lost-write", tmp_path / "file", 1, math.inf, print).run_attempts(case, 1, 0)

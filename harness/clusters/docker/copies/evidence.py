@@ -27,6 +27,7 @@ from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.util.colours import strip_colours
 from splitbrain.harness.core.util.formatting import shorten
+from splitbrain.harness.core.util.private_folders import create_in_store
 
 SERVICE_LOG = "service.log"
 MAX_SEARCHED_LINES, MAX_ERROR_DISTANCE, MAX_QUOTED_CHARS, MAX_CHANGED_FILES = 300, 10, 300, 20
@@ -104,6 +105,7 @@ def _store_logs(engine: Engine, copy: Copy, folder: Path, error: SetupError) -> 
     if not started:
         return ""
     register_container_secrets(engine, started)
+    create_in_store(folder)
     for container in map(engine.api.inspect_container, started):
         labels = container["Config"]["Labels"]
         name = f"{labels.get(SERVICE, 'hook')}-{labels.get(NUMBER, container['Id'][:12])}"

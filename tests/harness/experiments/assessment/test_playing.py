@@ -82,7 +82,7 @@ def test_what_each_command_plays(project, words, played):
     Path("stored.toml").write_text('target = "etcd"\ncompose = "shop"\nnemesis = ["default"]\nround_limit = 300')
     assert main(["run", *words]) == 0
     assert list_played(project) == played
-    assert len([path for path in Path("store").iterdir() if not path.is_symlink()]) == 1
+    assert len([path for path in Path("store").iterdir() if path.is_dir() and not path.is_symlink()]) == 1
 
 
 @pytest.mark.parametrize("words", [COPY, RUNNING, [*COPY, "--nemesis", "assess,-stop"], [*COPY, "--stop-on-anomaly"]])

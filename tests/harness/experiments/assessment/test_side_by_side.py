@@ -161,7 +161,7 @@ def test_a_disturbed_row_counts_only_as_played_alone(lanes, first_try, events):
     assert main(["run", *THREE]) == 0
     _, again = list_runs("primary-kill")
     assert (again["is_in_lane"], again["copies"]) == (False, 1)
-    assert len(list(Path("store/latest/parts").iterdir())) == len(ROWS)
+    assert len(list(Path("store/latest/parts").glob("*/"))) == len(ROWS)
     assert any("set-aside/" in note for note in read_results().get("notes", ())) == bool(first_try)
 
 
