@@ -12,20 +12,24 @@ known name or sentence would give it away, and checkers read both.
 
 from __future__ import annotations
 
-import html
+import functools
+import html.entities
 import json
 import re
 import threading
+from collections import defaultdict
 from collections.abc import Callable, Iterable
 from typing import Any
 from urllib.parse import unquote
 
 from splitbrain.harness.core.password_syntax import find_stated_passwords, is_harmless, replace_stated_passwords
 from splitbrain.harness.core.util.colours import strip_colours
+from splitbrain.harness.core.util.substring_index import SubstringIndex
 
 MASK = "***"
 MASK_IN_COMMAND = "***masked***"  # a replay must recognize it, and commands may contain asterisks
 MIN_SECRET_LINE_LENGTH = 16  # lines of a multi-line secret, such as a private key, are masked separately from this length on
+MAX_CACHED_PATTERNS = 4096
 # Words of servers' messages and of Splitbrain's own.
 COMMON_WORDS = frozenset({
     "true", "false", "null", "none", "default", "root", "admin", "user", "guest", "pass", "password", "token", "test", "local", "localhost",
@@ -53,28 +57,61 @@ _IN_OPTION = (  # an option's value has no surrounding text, so its password may
     re.compile(r"((?:^|[;\s])[\w-]{0,20}(?i:password|passwd)(?:=| = ?)(?!env:))('[^']*'|[^\s;]+)"),  # password=... among other settings
 )
 _NOT_A_PASSWORD = re.compile(r"\$\$?(?:\{\w+\}|[A-Z_]+)|" + re.escape(MASK_IN_COMMAND))
+_ENTITY_NAMES = html.entities.codepoint2name | {ord("'"): "apos"}
 _JSON_STRING = re.compile(r'"(?:[^"\\\n]|\\.)*+"?')
 _WORD_START = r"(?:(?<![\w-])|(?<=\W-p)|(?<=\\[nrt])|(?<=%[0-9A-Fa-f]{2}))"  # also after MySQL's option, and after an escape
 _ORDINARY = re.compile(r".{,5}|[a-z_-]{,11}|[A-Z_]{,11}|[\d.]+")  # a short secret, a word or a number; any other secret is distinctive
 _NAME = re.compile(r'[^\s=@"]*')  # a key, an address or another name, as opposed to a sentence
 
 
-class _SecretRegistry:
-    """The secrets of this process, as patterns.
+class _Forms:
+    """The forms of secrets. Each has a *hint*: its longest run of letters and digits, which escaping and percent-encoding leave alone.
 
-    names        those that must stay readable
-    all          matches every secret; ordinary words only as whole words
-    distinctive  matches only the distinctive secrets
-    hints        byte strings for a quick test: every line with a secret contains one of them
-    numbers      secret -> its number in `mask_value`
+    Only the forms whose hints occur in a text are searched for, so hundreds of secrets cost little more than one.
+    """
+
+    def __init__(self, forms: Iterable[str]) -> None:
+        self._by_hint: dict[bytes, list[str]] = defaultdict(list)
+        for form in forms:
+            self._by_hint[max(re.findall("[A-Za-z0-9]*", form), key=len).encode()].append(form)
+        self.hints = SubstringIndex(self._by_hint.keys())
+
+    def find(self, text: str, with_ordinary: bool) -> list[tuple[int, int]]:
+        """Return where the text has secrets, in order. Those that overlap count as one."""
+        forms = [form for hint in self.hints.find(text.encode(errors="replace")) for form in self._by_hint[hint]]
+        patterns = [_compile_pattern(form) for form in forms if with_ordinary or not _ORDINARY.fullmatch(form)]
+        spans: list[tuple[int, int]] = []
+        for start, end in sorted(match.span() for pattern in patterns for match in pattern.finditer(text)):
+            if spans and start < spans[-1][1]:
+                spans[-1] = spans[-1][0], max(end, spans[-1][1])
+            else:
+                spans.append((start, end))
+        return spans
+
+    def replace(self, text: str, choose_mask: Callable[[str], str], with_ordinary: bool) -> str:
+        """Replace each secret in the text by what `choose_mask` returns for it."""
+        if not self._by_hint:
+            return text
+        pieces, position = [], 0
+        for start, end in self.find(text, with_ordinary):
+            pieces += [text[position:start], choose_mask(text[start:end])]
+            position = end
+        return "".join([*pieces, text[position:]])
+
+
+class _SecretRegistry:
+    """The secrets of this process.
+
+    secrets  secret -> the forms in which it may be quoted
+    names    those that must stay readable
+    forms    those that are masked
+    numbers  secret -> its number in `mask_value`
     """
 
     def __init__(self) -> None:
-        self.secrets: set[str] = set()
+        self.secrets: dict[str, set[str]] = {}
         self.names: set[str] = set()
-        self.all: re.Pattern[str] | None = None
-        self.distinctive: re.Pattern[str] | None = None
-        self.hints: tuple[bytes, ...] = (b"://",)
+        self.forms = _Forms(())
         self.numbers: dict[str, int] = {}
 
 
@@ -85,9 +122,9 @@ _registering = threading.Lock()
 def register_secrets(secrets: Iterable[str]) -> None:
     """Mask these values from now on, and the passwords inside them."""
     with _registering:
-        if added := set(secrets) - _registry.secrets:
-            _registry.secrets |= added
-            _compile_patterns()
+        if added := set(secrets) - _registry.secrets.keys():
+            _registry.secrets = _registry.secrets | {secret: set(_list_variants(secret)) for secret in added}
+            _index_forms()
 
 
 def register_names(names: Iterable[str]) -> None:
@@ -95,7 +132,7 @@ def register_names(names: Iterable[str]) -> None:
     with _registering:
         if added := {name for name in names if re.fullmatch(r"[\w.-]+", name)} - _registry.names:
             _registry.names |= added
-            _compile_patterns()
+            _index_forms()
 
 
 def _can_be_hidden(secret: str) -> bool:
@@ -106,15 +143,8 @@ def _can_be_hidden(secret: str) -> bool:
     return not any(secret in name for name in _registry.names)
 
 
-def _compile_patterns() -> None:
-    variants = {variant for secret in _registry.secrets for variant in _list_variants(secret) if _can_be_hidden(variant)}
-    ordered = sorted(variants, key=lambda secret: (-len(secret), secret))  # one may contain another
-    distinctive = [_build_pattern(secret) for secret in ordered if not _ORDINARY.fullmatch(secret)]
-    ordinary = [rf"{_WORD_START}{_build_pattern(secret)}(?![\w-])" for secret in ordered if _ORDINARY.fullmatch(secret)]
-    _registry.distinctive = re.compile("|".join(distinctive)) if distinctive else None
-    _registry.all = re.compile("|".join([*distinctive, *ordinary])) if ordered else None
-    # Escaping and percent-encoding leave letters and digits alone, so a secret's longest run of them is in all its forms.
-    _registry.hints = (b"://", *{max(re.findall("[A-Za-z0-9]*", secret), key=len).encode() for secret in ordered})
+def _index_forms() -> None:
+    _registry.forms = _Forms(filter(_can_be_hidden, set().union(*_registry.secrets.values())))
 
 
 def get_registered_secrets() -> set[str]:
@@ -135,21 +165,27 @@ def _list_variants(secret: str) -> list[str]:
     forms = []
     for part in parts:
         in_json = json.dumps(part, ensure_ascii=False)[1:-1]
-        forms += [part, unquote(part), repr(part)[1:-1], html.escape(part), html.escape(part, quote=False)]
+        forms += [part, unquote(part), repr(part)[1:-1]]
         forms += [json.dumps(part)[1:-1], in_json, in_json.replace("/", r"\/"), json.dumps(in_json)[1:-1]]
         forms += [part.replace("'", quote) for quote in ("''", r"'\''", "'\"'\"'")]  # SQL and shells
     return forms
 
 
-def _build_pattern(secret: str) -> str:
-    """Return a regex that matches the secret, with any of its special characters percent-encoded, as a Unicode escape, or plain."""
+@functools.lru_cache(MAX_CACHED_PATTERNS)
+def _compile_pattern(secret: str) -> re.Pattern[str]:
+    """Return a regex that matches the secret, with any of its special characters plain or escaped. An ordinary one must be a whole word."""
+    pattern = "".join(letter if letter.isascii() and letter.isalnum() else _build_alternatives(letter) for letter in secret)
+    return re.compile(rf"{_WORD_START}{pattern}(?![\w-])" if _ORDINARY.fullmatch(secret) else pattern)
 
-    def alternatives(letter: str) -> str:
-        encoded = "".join(f"%{byte:02x}" for byte in letter.encode(errors="replace"))
-        plus = r"|\+" if letter == " " else ""
-        return rf"(?:{re.escape(letter)}|(?i:{encoded}|\\u{ord(letter):04x}){plus})"
 
-    return "".join(letter if letter.isascii() and letter.isalnum() else alternatives(letter) for letter in secret)
+def _build_alternatives(letter: str) -> str:
+    code = ord(letter)
+    escapes = ["".join(f"%{byte:02x}" for byte in letter.encode(errors="replace")), rf"\\u{code:04x}", f"&#0*{code};", f"&#x0*{code:x};"]
+    if name := _ENTITY_NAMES.get(code):
+        escapes.append(f"&{name};")
+    if letter == " ":
+        escapes.append(r"\+")
+    return f"(?:(?i:{'|'.join(escapes)})|{re.escape(letter)})"
 
 
 def find_passwords(option: str) -> list[str]:
@@ -165,7 +201,7 @@ def find_url_passwords(text: str) -> list[str]:
 
 def has_secret(text: str) -> bool:
     """Return whether a command or a file has a registered secret, or states a password. A reference such as ${NAME} is none."""
-    if _registry.all and _registry.all.search(text):
+    if _registry.forms.find(text, with_ordinary=True):
         return True
     return bool(find_stated_passwords(text) or find_url_passwords(text))
 
@@ -205,15 +241,14 @@ def mask_output(text: str) -> str:
 
 
 def _mask_plain_output(text: str) -> str:
-    if _registry.all and may_hold_secret(text.encode(errors="replace")):
-        text = _registry.all.sub(MASK, text)
+    text = _registry.forms.replace(text, lambda _: MASK, with_ordinary=True)
     return replace_stated_passwords(mask_urls(text), MASK)
 
 
 def mask_command(command: str) -> str:
     """Mask the secrets in a user's command so that a replay notices it."""
-    pattern = _registry.distinctive if _NAME.fullmatch(command) else _registry.all
-    return mask_urls(pattern.sub(MASK_IN_COMMAND, command) if pattern else command, MASK_IN_COMMAND)
+    masked = _registry.forms.replace(command, lambda _: MASK_IN_COMMAND, with_ordinary=not _NAME.fullmatch(command))
+    return mask_urls(masked, MASK_IN_COMMAND)
 
 
 def mask_json(text: str) -> str:
@@ -232,7 +267,7 @@ def mask_json(text: str) -> str:
 
 def mask_distinctive(text: str) -> str:
     """Mask the secrets in Splitbrain's own text, except ordinary words, which may be part of a command or a path."""
-    return mask_urls(_registry.distinctive.sub(MASK, text) if _registry.distinctive else text)
+    return mask_urls(_registry.forms.replace(text, lambda _: MASK, with_ordinary=False))
 
 
 def mask_bytes(data: bytes) -> bytes:
@@ -242,10 +277,7 @@ def mask_bytes(data: bytes) -> bytes:
 
 def may_hold_secret(data: bytes) -> bool:
     """Return False if there is certainly no registered secret and no URL. This is a cheap test."""
-    for hint in _registry.hints:  # noqa: SIM110 (runs for every operation, and a generator takes twice as long)
-        if hint in data:
-            return True
-    return False
+    return b"://" in data or bool(_registry.secrets and _registry.forms.hints.find(data))
 
 
 def mask_data(value: Any) -> Any:
@@ -256,11 +288,12 @@ def mask_data(value: Any) -> Any:
 def mask_value(value: Any) -> Any:
     """Mask distinctive secrets in a value that checkers compare. Masks are numbered, so different values stay different."""
 
-    def numbered_mask(match: re.Match[str]) -> str:
-        return f"{MASK}{_registry.numbers.setdefault(match[0], len(_registry.numbers) + 1)}{MASK}"
+    def numbered_mask(secret: str) -> str:
+        return f"{MASK}{_registry.numbers.setdefault(secret, len(_registry.numbers) + 1)}{MASK}"
 
-    pattern = _registry.distinctive
-    return _map_strings(value, lambda text: pattern.sub(numbered_mask, text)) if pattern else value
+    if not _registry.secrets:
+        return value
+    return _map_strings(value, lambda text: _registry.forms.replace(text, numbered_mask, with_ordinary=False))
 
 
 def _map_strings(value: Any, transform: Callable[[str], str]) -> Any:

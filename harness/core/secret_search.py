@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from itertools import pairwise
 
 from splitbrain.harness.core.masking import find_url_passwords, register_names, register_secrets
 from splitbrain.harness.core.password_syntax import find_stated_passwords, is_harmless, is_secret_name, split_name
+from splitbrain.harness.core.private_values import find_opaque_tokens, find_private_parts, list_tokens
 
 MIN_SECRET_LENGTH = 4
 MAX_FILE_BYTES = 1 << 18
@@ -18,6 +19,7 @@ SETTINGS_FILE = re.compile(
     r"[\w./-]*\.(?:conf|cnf|cfg|ini|ya?ml|json|toml|hcl|properties|env|acl|sh|sql|xml|pgpass)|/docker-entrypoint-initdb\.d/[\w.-]+\.js"
 )
 NAME_ENDINGS = ("user", "username", "name", "db", "database", "host", "hostname", "scope")
+_NAME = re.compile(r"[\w.-]+")
 _COMMENT = re.compile(r"^[ \t]*#.*", re.MULTILINE)
 
 
@@ -30,6 +32,9 @@ class Settings:
     commands   the arguments of each
     files      path in the container -> text
     declared   values that are known to be secret, whatever they are called
+    places     its image, paths, volumes and networks. They stay readable even if they come from a private place
+    public     the tokens of its definition. All else in its variables and commands is from a private place; None if that is not so
+    secret_paths  where it has mounted secrets outside SECRETS_FOLDER
     """
 
     names: Sequence[str] = ()
@@ -37,28 +42,58 @@ class Settings:
     commands: Sequence[Sequence[str]] = ()
     files: Mapping[str, str] = field(default_factory=dict)
     declared: Sequence[str] = ()
+    places: Sequence[str] = ()
+    public: Set[str] | None = None
+    secret_paths: Sequence[str] = ()
+
+    def is_mounted_secret(self, path: str) -> bool:
+        """Return whether Compose or Kubernetes has put a secret at this path."""
+        return any(path == place or path.startswith(f"{place}/") for place in (SECRETS_FOLDER, *self.secret_paths))
+
+    def list_naming_variables(self, path: str) -> list[str]:
+        """Return each NAME for which NAME_FILE has this path."""
+        return [name.removesuffix("_FILE") for name, value in self.variables.items() if value == path and name.endswith("_FILE")]
 
     def has_secret_in(self, path: str) -> bool:
         """Return whether the file at this path is a secret as a whole."""
-        if naming := [name for name, value in self.variables.items() if value == path and name.endswith("_FILE")]:
-            return any(is_secret_name(name.removesuffix("_FILE")) for name in naming)
-        return path.startswith(f"{SECRETS_FOLDER}/") and not holds_name(posixpath.basename(path))
+        if naming := self.list_naming_variables(path):
+            return any(map(is_secret_name, naming))
+        return self.is_mounted_secret(path) and not holds_name(posixpath.basename(path))
 
     def is_worth_reading(self, path: str) -> bool:
         """Return whether the file at this path may have secrets."""
-        return self.has_secret_in(path) or SETTINGS_FILE.fullmatch(path) is not None
+        return self.is_mounted_secret(path) or self.has_secret_in(path) or SETTINGS_FILE.fullmatch(path) is not None
 
 
 def register_settings(services: Iterable[Settings]) -> None:
     """Mask the secrets of these services from now on, and keep their names readable."""
-    names: list[str] = []
-    secrets: list[str] = []
-    for settings in services:
-        names += settings.names
-        names += [value for name, value in settings.variables.items() if holds_name(name)]
-        secrets += find_secrets(settings)
+    services = list(services)
+    names = [name for settings in services for name in _list_names(settings)]
+    readable = "\n".join([*names, *(place for settings in services for place in settings.places)])
+    known = set(list_tokens(readable))
+    private = {part for settings in services for part in _list_private_parts(settings, known)}
     register_names(names)
-    register_secrets(secrets)
+    register_secrets({part for part in private if part not in readable}.union(*map(find_secrets, services)))
+
+
+def _list_names(settings: Settings) -> list[str]:
+    values = [value for name, value in settings.variables.items() if holds_name(name)]
+    return [*settings.names, *filter(_NAME.fullmatch, values)]
+
+
+def _list_private_parts(settings: Settings, known: Set[str]) -> Iterator[str]:
+    """Yield what is secret because of where it came from."""
+    for path, text in settings.files.items():
+        name, *_ = settings.list_naming_variables(path) or [posixpath.basename(path)]
+        if settings.is_mounted_secret(path) and not holds_name(name):
+            yield from find_private_parts(name, _COMMENT.sub("", text), known)
+    if settings.public is None:
+        return
+    known = known | settings.public
+    for name, value in settings.variables.items():
+        yield from find_private_parts(name, value, known)
+    for command in settings.commands:
+        yield from find_opaque_tokens(" ".join(command), known)
 
 
 def find_secrets(settings: Settings) -> set[str]:

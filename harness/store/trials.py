@@ -12,7 +12,7 @@ from typing import Any, Literal
 import msgspec
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.masking import mask_distinctive
+from splitbrain.harness.core.masking import mask_urls, mask_value
 from splitbrain.harness.core.sweep import Coverage
 from splitbrain.harness.store.files import read_regular_file, replace_file
 from splitbrain.harness.store.kinds import TRIALS_FILE
@@ -377,8 +377,8 @@ def describe_unrestored(run_id: str) -> str:
 
 
 def write_trials(folder: Path, log: TrialLog) -> None:
-    """Store the log, with secrets masked. A password such as "postgres" must not mask the service of that name."""
-    replace_file(folder / TRIALS_FILE, mask_distinctive(msgspec.json.encode(log).decode()))
+    """Store the log, with secrets masked. Different ones stay different, and the password "postgres" does not mask that service."""
+    replace_file(folder / TRIALS_FILE, mask_urls(msgspec.json.encode(mask_value(msgspec.to_builtins(log))).decode()))
 
 
 def read_trials(folder: Path) -> TrialLog:

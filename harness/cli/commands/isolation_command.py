@@ -25,6 +25,7 @@ from splitbrain.harness.core.protocols.target import Site, Target
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.hangup import note_interruption
+from splitbrain.harness.core.util.private_folders import create_private_folder
 from splitbrain.harness.report.isolation_table import format_example, format_markdown, format_text, has_example, name_example
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
@@ -58,7 +59,7 @@ def isolation_command(plan: Plan, options: Mapping[str, Any]) -> int:
     target, run_id, store = make_target(plan), secrets.token_hex(3), Path(plan.store)
     folder = store / f"{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}-isolation-{target.name}-{run_id}"
     with report_write_errors(store, "nothing was touched"):
-        store.mkdir(parents=True, exist_ok=True)
+        create_private_folder(store)
     try:
         table = asyncio.run(_measure(plan, target, run_id, options))
     except (KeyboardInterrupt, asyncio.CancelledError):
@@ -134,7 +135,8 @@ def _open_session(plan: Plan, target: Target, run_id: str, confirmed: bool) -> A
 
 def _store_table(table: IsolationTable, folder: Path) -> None:
     with report_write_errors(folder.parent, "the database is as it was"):
-        (folder / "examples").mkdir(parents=True)
+        create_private_folder(folder)
+        (folder / "examples").mkdir()
         (folder / "isolation.json").write_bytes(msgspec.json.encode(table))
         (folder / "isolation.md").write_text(format_markdown(table), encoding="utf-8")
         for cell in filter(has_example, table.cells):

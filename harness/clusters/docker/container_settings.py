@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import json
+import os
 import posixpath
 import re
 from collections.abc import Collection, Mapping
@@ -13,7 +15,10 @@ from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker.attach import PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.container_files import open_files
-from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.copies.events import WORKING_DIR, describe_origin
+from splitbrain.harness.clusters.docker.copies.origins import Origins, describe_env_files, read_origins
+from splitbrain.harness.clusters.docker.engine import RUN, Engine
+from splitbrain.harness.core.private_values import list_tokens
 from splitbrain.harness.core.secret_search import MAX_FILE_BYTES, SECRETS_FOLDER, Settings, register_settings
 
 MAX_FILES = 20  # of one container
@@ -30,7 +35,9 @@ def register_container_secrets(engine: Engine, containers: Collection[str]) -> N
         for project in filter(None, projects):
             members = {each["Id"] for each in engine.api.containers(all=True, filters={"label": [f"{PROJECT}={project}"]})}
             inspections |= _inspect_existing(engine, members - inspections.keys())
-        register_settings(read_settings(engine, inspection) for inspection in inspections.values())
+        env_files = {file for inspection in inspections.values() for file in _find_origins(inspection).env_files}
+        containers_settings = [_add_origins(engine, inspection, read_settings(engine, inspection)) for inspection in inspections.values()]
+        register_settings([*containers_settings, *describe_env_files(sorted(env_files))])
 
 
 def _inspect_existing(engine: Engine, containers: Collection[str]) -> dict[str, Inspection]:
@@ -40,6 +47,32 @@ def _inspect_existing(engine: Engine, containers: Collection[str]) -> dict[str, 
             inspection = engine.api.inspect_container(container)
             inspections[inspection["Id"]] = inspection
     return inspections
+
+
+def _find_origins(inspection: Inspection) -> Origins:
+    """Read the files that a container's labels name. If they are not on this machine, any of its values may be from a private place."""
+    labels = inspection["Config"].get("Labels") or {}
+    if RUN in labels or WORKING_DIR not in labels:
+        return Origins(frozenset(), (), ())
+    origin, folder = describe_origin(labels), labels[WORKING_DIR]
+    origins = read_origins(origin["files"], [*origin["env_files"], os.path.join(folder, ".env")], folder)
+    return origins if origin["files"] else origins._replace(secret_paths=(SECRETS_FOLDER,))
+
+
+def _add_origins(engine: Engine, inspection: Inspection, settings: Settings) -> Settings:
+    """Return the settings with what is public about them: that which the Compose files or the image spell out."""
+    config = inspection["Config"]
+    labels = config.get("Labels") or {}
+    if RUN in labels:  # a copy's secrets were found in the original's files
+        return settings
+    public = set(_find_origins(inspection).public)
+    with contextlib.suppress(NotFound):
+        public.update(list_tokens(json.dumps(engine.api.inspect_image(inspection["Image"]).get("Config"), ensure_ascii=False)))
+    places = [config.get("Image"), config.get("User"), config.get("WorkingDir"), labels.get(PROJECT), labels.get(WORKING_DIR)]
+    places += [mount.get(key) for mount in inspection.get("Mounts") or () for key in ("Source", "Destination")]
+    for name, network in ((inspection.get("NetworkSettings") or {}).get("Networks") or {}).items():
+        places += [name, *(network.get("Aliases") or ())]
+    return replace(settings, public=public, places=list(filter(None, places)))
 
 
 def describe_container(inspection: Inspection) -> Settings:
@@ -55,7 +88,7 @@ def describe_container(inspection: Inspection) -> Settings:
 
 def read_settings(engine: Engine, inspection: Inspection) -> Settings:
     """Return a container's settings with the files that it names or mounts. Docker's exceptions propagate."""
-    settings = describe_container(inspection)
+    settings = replace(describe_container(inspection), secret_paths=_find_origins(inspection).secret_paths)
     start = inspection["Id"], inspection["State"].get("StartedAt", "")
     if start not in _files_by_start:
         files = {}
@@ -71,6 +104,7 @@ def _list_paths(settings: Settings, inspection: Inspection) -> list[str]:
     mounted = [mount["Destination"] for mount in inspection.get("Mounts") or ()]
     words = [word for command in settings.commands for word in re.findall(r"[\w./-]+", " ".join(command))]
     named = [word for word in words if not word.endswith(".sh")]  # an image's own scripts have none of the user's passwords
-    paths = [path for path in (*settings.variables.values(), *mounted, *named) if path == SECRETS_FOLDER or settings.is_worth_reading(path)]
+    # A secret from the environment is not mounted: Compose copies it into the container.
+    paths = filter(settings.is_worth_reading, (*settings.variables.values(), *mounted, *named, *settings.secret_paths))
     folder = inspection["Config"].get("WorkingDir") or "/"
     return list(dict.fromkeys(posixpath.join(folder, path) for path in paths if path))

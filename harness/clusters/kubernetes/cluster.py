@@ -13,16 +13,14 @@ from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.clusters.attached import run_data
-from splitbrain.harness.clusters.attached.facts import describe_settings
 from splitbrain.harness.clusters.attached.restart_risks import ENDING_EFFECTS
 from splitbrain.harness.clusters.attached.sockets import trace_backends
 from splitbrain.harness.clusters.commands import MAX_OUTPUT_BYTES, TIMEOUT_EXIT_CODE, wrap_kill_on_eof
 from splitbrain.harness.clusters.detection import assign_instances, detect_systems, find_listening
 from splitbrain.harness.clusters.kubernetes import maintenance
-from splitbrain.harness.clusters.kubernetes.declared import list_secret_values
 from splitbrain.harness.clusters.kubernetes.facts import PodFacts, find_calls, inspect_pods, map_addresses
 from splitbrain.harness.clusters.kubernetes.faults.host import PodHost
-from splitbrain.harness.clusters.kubernetes.faults.restarts import explain_data_loss, get_container_spec
+from splitbrain.harness.clusters.kubernetes.faults.restarts import explain_data_loss
 from splitbrain.harness.clusters.kubernetes.guards import admit, check_access, choose_agent_image, choose_agent_namespace
 from splitbrain.harness.clusters.kubernetes.kubectl import UNTOUCHED, Kubectl, summarize_stderr
 from splitbrain.harness.clusters.kubernetes.pods import Pod
@@ -44,7 +42,6 @@ from splitbrain.harness.core.protocols.cluster import (
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism
 from splitbrain.harness.core.protocols.target import Node, Target
-from splitbrain.harness.core.secret_search import register_settings
 
 
 class KubernetesCluster(ClusterDefaults):
@@ -113,9 +110,6 @@ class KubernetesCluster(ClusterDefaults):
         self._announce(selection.pods)
         containers = {node: each.container for node, each in self._inspected.items()}
         self._host = PodHost(self._kubectl, spec, self.nodes, containers, choose_agent_namespace(attach), choose_agent_image(attach))
-        for node, each in self._inspected.items():
-            declared = list_secret_values(get_container_spec(selection.pods[node], each.container), each.facts.env)
-            register_settings([describe_settings(each.facts, declared), *map(describe_settings, each.facts.sidecars)])
         await self._host.up({node.name: [] if node.name in self.apart else node.own_ports(spec.target.ports) for node in self.nodes})
         spec.emit("endpoints", self._host.describe_routes())
         self._started = True

@@ -26,10 +26,12 @@ from splitbrain.harness.clusters.kubernetes.declared import DataReader, expand_c
 from splitbrain.harness.clusters.kubernetes.faults.restarts import SCRATCH_PATH, explain_no_restart, list_writable_mounts
 from splitbrain.harness.clusters.kubernetes.kubectl import Kubectl
 from splitbrain.harness.clusters.kubernetes.pods import JsonObject, Pod
+from splitbrain.harness.clusters.kubernetes.secret_values import describe_secrets
 from splitbrain.harness.clusters.kubernetes.selection import PodSelection
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.secret_search import Settings, register_settings
 from splitbrain.harness.core.target_loading import load_target_class
 
 MAX_PARALLEL_COMMANDS = 8
@@ -60,13 +62,17 @@ class PodFacts(NamedTuple):
 
 
 def inspect_pods(kubectl: Kubectl, selection: PodSelection, target: Target | type[Target] | None = None) -> dict[str, PodFacts]:
-    """Return node -> the facts about its pod. `target` is asked before the registered targets which container is the main one."""
+    """Return node -> the facts about its pod, and mask the pods' secrets from now on.
+
+    `target` is asked before the registered targets which container is the main one.
+    """
     reader = DataReader(kubectl)
     with ThreadPoolExecutor(MAX_PARALLEL_COMMANDS) as pool:
         pending = {
             node: {spec["name"]: pool.submit(_inspect_container, kubectl, pod, spec, reader) for spec in pod.containers}
             for node, pod in selection.pods.items()
         }
+    register_settings(settings for containers in pending.values() for each in containers.values() for settings in each.result()[2])
     inspected = {}
     for node, pod in selection.pods.items():
         containers = {name: each.result()[0] for name, each in pending[node].items()}
@@ -97,8 +103,8 @@ def _choose_main(containers: Mapping[str, Container], target: Target | type[Targ
     return max(instances, key=lambda each: each[1], default=(next(iter(containers)), False))
 
 
-def _inspect_container(kubectl: Kubectl, pod: Pod, spec: JsonObject, reader: DataReader) -> tuple[Container, str]:
-    """Return the facts about one container, and its socket tables."""
+def _inspect_container(kubectl: Kubectl, pod: Pod, spec: JsonObject, reader: DataReader) -> tuple[Container, str, list[Settings]]:
+    """Return the facts about one container, its socket tables, and its description for the search for secrets."""
     name = spec["name"]
     sections, opened = _run_script(kubectl, pod, name) if pod.is_running(name) else ([], [])
     declared_ports = tuple(each["containerPort"] for each in spec.get("ports") or () if each.get("protocol", "TCP") == "TCP")
@@ -126,7 +132,8 @@ def _inspect_container(kubectl: Kubectl, pod: Pod, spec: JsonObject, reader: Dat
         health_watcher="a liveness probe" if spec.get("livenessProbe") else "",
     )
     facts = msgspec.structs.replace(facts, data_folders=derive_data_folders(facts, opened))
-    return add_named_files(facts, read), sockets
+    facts = add_named_files(facts, read)
+    return facts, sockets, list(describe_secrets(kubectl, reader, pod, spec, facts))
 
 
 def _list_mounts(spec: JsonObject) -> dict[str, str]:

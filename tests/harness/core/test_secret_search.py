@@ -9,9 +9,11 @@ import pytest
 
 from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
 from splitbrain.harness.core.masking import has_secret, mask, mask_command, mask_data, mask_output, mask_value, register_secrets
+from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.core.secret_search import Settings, find_secrets, register_settings
 from splitbrain.harness.store.files import mask_files
 
+SOURCE = CopySource(("/shop/compose.yaml",))
 WORD = "Made1Up"
 NAMES = """DB_PASSWORD PGPASSWORD MYSQL_PWD RABBITMQ_DEFAULT_PASS REDISCLI_AUTH SECRET_KEY_BASE Jwt__SigningKey apiKey AWS_SECRET_ACCESS_KEY
 RABBITMQ_ERLANG_COOKIE spring.datasource.password PGPASSWORD_SUPERUSER VAULT_TOKEN DB_PW SECRETKEY VAULT_DEV_ROOT_TOKEN_ID
@@ -151,7 +153,7 @@ def test_a_password_that_nobody_registered_is_masked_by_its_label(line):
 def test_names_and_the_words_of_servers_stay(password):
     register_secrets([password])  # as a target does that has detected it
     services = {"orders-db1": {"environment": {"POSTGRES_PASSWORD": password}}, "shop": {"environment": {"DB_USER": "Keeper7"}}}
-    register_file_secrets({"services": services}, "")
+    register_file_secrets({"services": services}, SOURCE)
     event = {"sb-1_orders-db1_1": "shop: postgres: password authentication failed for Keeper7; the database system; Segmentation fault"}
     assert mask_data(event) == event
     assert mask(f"with password={password}") == "with password=***"
@@ -169,7 +171,7 @@ def test_the_secrets_of_a_compose_file_are_read(tmp_path):
     (tmp_path / "a").write_text("Made1Up\n")
     secrets = {"a": {"file": str(tmp_path / "a")}, "db_user": {"content": "Keeper7"}, "gone": {"file": str(tmp_path / "gone")}}
     service = {"secrets": [{"source": name} for name in secrets], "build": {"args": {"NPM_TOKEN": "Made$$2Up"}}}
-    register_file_secrets({"services": {"db": service}, "secrets": secrets}, "")
+    register_file_secrets({"services": {"db": service}, "secrets": secrets}, SOURCE)
     assert mask("Made1Up Made$2Up Keeper7") == "*** *** Keeper7"
 
 

@@ -16,7 +16,6 @@ from splitbrain.harness.clusters.docker.copies.change_design import align_volume
 from splitbrain.harness.clusters.docker.copies.change_file import NOT_STARTED, check_change, read_steps
 from splitbrain.harness.clusters.docker.copies.change_lock import Locks, add_locks, list_locks
 from splitbrain.harness.clusters.docker.copies.filling import fill_private_copies
-from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
 from splitbrain.harness.clusters.docker.copies.program import Compose
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
 from splitbrain.harness.clusters.docker.copies.ulimits import lower_open_file_limits
@@ -42,7 +41,6 @@ def design_change(compose: Compose, source: CopySource, model: Model, isolate: I
     """Return the blueprint of the resolved project, and its change. Raise UsageError if either is refused."""
     name = os.path.basename(source.change)
     resolved = resolve_model(compose, replace(source, files=(*source.files, source.change)))
-    register_file_secrets(resolved, source.set_up)
     steps = read_steps(source.change, resolved["services"])
     check_change(source.change, model, resolved, steps)
     changed_model = align_volume_keys(model, resolved)

@@ -35,7 +35,6 @@ from splitbrain.harness.clusters.docker.copies.leaving_out import ALL_SERVICES
 from splitbrain.harness.clusters.docker.copies.marker import mark_copy
 from splitbrain.harness.clusters.docker.copies.networks import check_host_is_outside, check_subnets_are_free
 from splitbrain.harness.clusters.docker.copies.original import survey_original
-from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
 from splitbrain.harness.clusters.docker.copies.resolver import name_resolver, start_resolver, use_resolver
@@ -149,7 +148,6 @@ def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, s
 
     model = resolve_model(compose, source)
     settings.adapt(model)
-    register_file_secrets(model, source.set_up)
     with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for the original"):
         found = survey_original(engine, model, source)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import posixpath
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -10,13 +11,24 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.clusters.docker.copies.blueprint import Model, unescape_dollars
+from splitbrain.harness.clusters.docker.copies.origins import describe_env_files, read_origins
+from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.core.secret_search import MAX_FILE_BYTES, SECRETS_FOLDER, Settings, register_settings
 
+PLACE_KEYS = (
+    "image", "container_name", "domainname", "user", "working_dir", "volumes", "networks", "network_mode", "extra_hosts", "profiles",
+)  # fmt: skip
 
-def register_file_secrets(model: Model, set_up: str) -> None:
-    """Mask the secrets of a resolved Compose file and of its set-up command from now on."""
-    services = [_describe_service(model, name) for name in model["services"]]
-    register_settings([*services, Settings(commands=[[set_up]])])
+
+def register_file_secrets(model: Model, source: CopySource) -> None:
+    """Mask the secrets of a resolved project, of its files with variables and of its set-up command from now on."""
+    origins = read_origins(source.files, source.variable_files, source.folder)
+    services = [replace(_describe_service(model, name), public=origins.public) for name in model["services"]]
+    secrets = {name: _read_file(definition).strip() for name, definition in model.get("secrets", {}).items()}
+    places = [model.get("name", ""), source.folder, *source.files]
+    places += [each["name"] for key in ("volumes", "networks") for each in model.get(key, {}).values() if each and "name" in each]
+    project = [Settings(commands=[[source.set_up]], places=places), Settings(variables=secrets, public=frozenset())]
+    register_settings([*services, *project, *describe_env_files(origins.env_files)])
 
 
 def _describe_service(model: Model, name: str) -> Settings:
@@ -27,6 +39,9 @@ def _describe_service(model: Model, name: str) -> Settings:
     commands = [service.get("entrypoint"), service.get("command"), (service.get("healthcheck") or {}).get("test")]
     commands += [hook.get("command") for key in ("pre_start", "post_start", "pre_stop") for hook in service.get(key) or ()]
     settings = Settings([name, service.get("hostname", "")], variables, [_read_command(command) for command in commands if command])
+    places = [json.dumps(service[key], ensure_ascii=False, default=str) for key in PLACE_KEYS if key in service]
+    secret_paths = [path for path, _ in _list_files(model, {"secrets": service.get("secrets")})]
+    settings = replace(settings, places=places, secret_paths=secret_paths)
     files = {path: _read_file(source) for path, source in _list_files(model, service) if settings.is_worth_reading(path)}
     return replace(settings, files=files)
 

@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from splitbrain.harness.clusters.commands import run_local_command
 from splitbrain.harness.clusters.docker.compose_program import choose_program
 from splitbrain.harness.core.errors import SetupError, UsageError
-from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.masking import MASK, mask
 from splitbrain.harness.core.protocols.cluster import EMPTY_ENV, Completed
 from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.core.util.colours import strip_colours
@@ -25,6 +25,7 @@ NO_NEWS = re.compile(
     r"|time=\S+ level=warning .*"
     r"|---> .*|Removing intermediate .*|Step \d+/\d+ : .*|DEPRECATED: .*|Install the buildx .*|\S+/go/buildx/"  # of the classic builder
 )
+QUOTED_VARIABLE = re.compile(r"(in variable name|unterminated quoted value|Invalid template:) .*")  # a bad line of an env file
 
 
 class Compose:
@@ -68,6 +69,7 @@ class Compose:
 def quote_last_words(completed: Completed) -> str:
     """Return the end of a failed command's output on one line, without its reports of progress."""
     output = strip_colours(mask(f"{completed.stdout}\n{completed.stderr}"))
+    output = QUOTED_VARIABLE.sub(rf"\1 {MASK}", output)
     lines = [" ".join(line.split()) for line in output.splitlines()]
     news = list(dict.fromkeys(line for line in lines if line and not NO_NEWS.fullmatch(line)))
     last = news[-MAX_QUOTED_LINES:]

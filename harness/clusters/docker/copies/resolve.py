@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.discovery import read_variables
 from splitbrain.harness.clusters.docker.copies.long_syntax import normalize_model
+from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.scratch import choose_scratch_folder
 from splitbrain.harness.core.errors import UsageError
@@ -27,7 +28,7 @@ _WARNING = re.compile(r"level=warning|^WARN|variable is not set\. Defaulting")
 
 
 def resolve_model(compose: Compose, source: CopySource) -> Model:
-    """Return the original project, with its `name`. Raise UsageError if Compose rejects it.
+    """Return the original project, with its `name`, and mask its secrets from now on. Raise UsageError if Compose rejects it.
 
     Under NOTES it has what the user should know, and under SEPARATOR the character with which this Compose joins the names of containers.
     """
@@ -48,6 +49,7 @@ def resolve_model(compose: Compose, source: CopySource) -> Model:
             f"{first_file} has no service to start", "nothing was started", "if its services have profiles, add --profile NAME"
         )
     normalize_model(model, Path(source.folder))
+    register_file_secrets(model, source)
     _check_dependencies(model)
     _check_required_values(model, _list_unset_variables(completed), source)
     model[NOTES] = _describe_unset_variables(completed)
@@ -75,6 +77,7 @@ def _run_config(compose: Compose, source: CopySource, options: Sequence[str], mo
 
 
 def _explain_rejection(source: CopySource, completed: Completed) -> UsageError:
+    register_file_secrets({"services": {}}, source)  # Compose may quote a value
     lines = [line for line in completed.stderr.splitlines() if line.strip() and not _WARNING.search(line)]
     if "Traceback (most recent call last):" in lines:  # Compose 1 crashes on some files
         lines = lines[-1:]

@@ -9,6 +9,7 @@ from splitbrain.harness.clusters.docker.copies.passwords import register_file_se
 from splitbrain.harness.clusters.docker.copies.user_commands import Original, refuse_commands_on_original
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import mask_command
+from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.run.preparation.copies import list_local_commands
 from splitbrain.harness.store.plan import Plan
 
@@ -94,14 +95,17 @@ def test_the_commands_of_episodes_and_of_their_replacement_are_checked(tmp_path)
     ],
 )
 def test_the_passwords_of_a_set_up_command_are_masked(service, command):
-    register_file_secrets({"services": {"db": service}}, command)
+    register_file_secrets({"services": {"db": service}}, CopySource(("/shop/compose.yaml",), set_up=command))
     plan = Plan("", set_up=command)
     assert "sesame" not in str(plan.compose_options)
 
 
 def test_a_command_that_only_refers_to_passwords_can_be_replayed():
     command = 'PGPASSWORD=$(cat /run/secrets/db) psql; mysql --password="$WORD"'
-    register_file_secrets({"services": {"db": {"environment": {"POSTGRES_PASSWORD_FILE": "/run/secrets/db"}}}}, command)
+    register_file_secrets(
+        {"services": {"db": {"environment": {"POSTGRES_PASSWORD_FILE": "/run/secrets/db"}}}},
+        CopySource(("/shop/compose.yaml",), set_up=command),
+    )
     assert mask_command(command) == command
 
 

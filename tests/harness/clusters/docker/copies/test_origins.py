@@ -1,0 +1,107 @@
+"""A project's secrets are found by where they came from, for a copy and for running containers."""
+
+import io
+from unittest.mock import MagicMock
+
+import pytest
+
+from splitbrain.harness.clusters.docker import container_settings
+from splitbrain.harness.clusters.docker.attach import PROJECT
+from splitbrain.harness.clusters.docker.copies import origins
+from splitbrain.harness.clusters.docker.copies.events import CONFIG_FILES, ENV_FILES, WORKING_DIR
+from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
+from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
+from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.masking import mask_output
+from splitbrain.harness.core.protocols.cluster import Completed
+from splitbrain.harness.core.protocols.copies import CopySource
+
+FILES = {
+    "compose.yaml": """
+include: [{path: part/compose.yaml, env_file: part/chosen.env}]
+x-files: &files [app.env]
+services:
+  app: {env_file: *files, extends: {file: base/base.yaml, service: base}, secrets: [{source: a, target: /keys/a}]}
+""",
+    "part/compose.yaml": "services: {db: {env_file: [{path: db.env}], environment: {ID: Public7Hq2Lx9}}}",
+    "base/base.yaml": "services: {base: {env_file: base.env}}",
+    ".env": "\ufeffexport A='Dot7Hq2Lx9'\r\n",
+    "ci.env": "B=Option7Hq2Lx9 # a comment",
+    "app.env": 'C="first\nApp7Hq2Lx9"',
+    "part/chosen.env": "D=Chosen7Hq2Lx9",
+    "part/db.env": "E=Part7Hq2Lx9",
+    "base/base.env": "F=Base7Hq2Lx9",
+}
+IN_FILES = "Dot7Hq2Lx9 Option7Hq2Lx9 App7Hq2Lx9 Chosen7Hq2Lx9 Part7Hq2Lx9 Base7Hq2Lx9"
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    """A project on a machine without Compose."""
+    for name, text in FILES.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text, encoding="utf-8")
+    monkeypatch.setattr(origins, "Compose", MagicMock(side_effect=SetupError("it is not installed")))
+    return tmp_path
+
+
+def attach(monkeypatch, folder, variables, files):
+    labels = {PROJECT: "shop", WORKING_DIR: str(folder), CONFIG_FILES: str(folder / "compose.yaml"), ENV_FILES: str(folder / "ci.env")}
+    engine = MagicMock()
+    engine.api.inspect_container.return_value = {
+        "Id": str(folder),
+        "Image": "sha256:1",
+        "State": {},
+        "Args": ["--licence", "Argument7Hq2Lx9"],
+        "Config": {"Labels": labels, "Env": variables, "Image": "shop:Tag7Hq2Lx9"},
+    }
+    engine.api.inspect_image.return_value = {"Config": {"Env": ["SUM=Image7Hq2Lx9"]}}
+
+    def open_files(_engine, _container, wanted, _limit):
+        return [(path, io.BytesIO(text.encode())) for path, text in files.items() if path.startswith(wanted)]
+
+    monkeypatch.setattr(container_settings, "open_files", open_files)
+    container_settings.register_container_secrets(engine, ["app"])
+
+
+def test_an_attached_project_has_its_private_values_masked(project, monkeypatch):
+    variables = ["ID=Public7Hq2Lx9", "SUM=Image7Hq2Lx9", "TAG=Tag7Hq2Lx9", "OLD=Rotated7Hq2Lx9", "PAY_FILE=/run/secrets/pay"]
+    files = {"/keys/a": "sesame", "/run/secrets/pay": "Pay7Hq2Lx9", "/run/secrets/b": "port 1\nlicence Lines7Hq2Lx9\n"}
+    attach(monkeypatch, project, variables, files)
+    assert set(mask_output(f"{IN_FILES} Rotated7Hq2Lx9 Argument7Hq2Lx9 sesame Pay7Hq2Lx9 Lines7Hq2Lx9").split()) == {"***"}
+    assert "***" not in mask_output("Public7Hq2Lx9 Image7Hq2Lx9 Tag7Hq2Lx9 port 1")
+
+
+def test_a_project_whose_files_are_elsewhere_has_its_values_masked(project, monkeypatch):
+    attach(monkeypatch, project / "gone", ["PAY=Pay7Hq2Lx9", "SUM=Image7Hq2Lx9", "FSYNC=everysec"], {"/run/secrets/a": "File7Hq2Lx9"})
+    assert mask_output("Pay7Hq2Lx9 File7Hq2Lx9 Image7Hq2Lx9 everysec") == "*** *** Image7Hq2Lx9 everysec"
+
+
+def test_a_copy_has_its_private_values_masked(project):
+    service = {"image": "shop:Tag7Hq2Lx9", "environment": {"ID": "Public7Hq2Lx9", "TAG": "Tag7Hq2Lx9", "SHELL": "Shell7Hq2Lx9"}}
+    model = {"services": {"app": service}, "secrets": {"build": {"environment": "X", "content": "Build7Hq2Lx9"}}}
+    register_file_secrets(model, CopySource((str(project / "compose.yaml"),), env_files=(str(project / ".env"), str(project / "ci.env"))))
+    assert set(mask_output(f"{IN_FILES} Shell7Hq2Lx9 Build7Hq2Lx9").split()) == {"***"}
+    assert "***" not in mask_output("Public7Hq2Lx9 Tag7Hq2Lx9")
+
+
+def test_files_that_refer_to_themselves_are_read_once(project):
+    (project / "compose.yaml").write_text("include: [compose.yaml]\nx-loop: &loop [*loop, word]\n? [a, b]\n: c")
+    assert "word" in origins.read_origins([str(project / "compose.yaml")], [], str(project)).public
+
+
+@pytest.mark.parametrize("problem", ['unterminated quoted value "{}', 'unexpected character "!" in variable name "{}"'])
+def test_a_line_that_compose_rejects_is_not_quoted(problem):
+    quoted = quote_last_words(Completed(1, "", f"failed to read a.env: line 3: {problem.format('made!up')}"))
+    assert "a.env: line 3" in quoted and "made" not in quoted
+
+
+@pytest.mark.external
+def test_compose_reads_the_syntax_of_env_files(tmp_path):
+    (tmp_path / "compose.yaml").write_text("services: {app: {image: none}}")
+    lines = ["\ufeffexport A='made up # in quotes'", "B=made up before remark # remark", 'C="made up \\"first\\" line', 'and the next one"']
+    (tmp_path / ".env").write_text("\r\n".join([*lines, "D=up", 'E="made ${D} with reference"', "LEVEL=warning", ""]), encoding="utf-8")
+    resolve_model(Compose(), CopySource((str(tmp_path / "compose.yaml"),)))
+    values = ["made up # in quotes", "made up before remark", 'made up "first" line', "and the next one", "made up with reference"]
+    assert [mask_output(value) for value in [*values, "warning"]] == [*["***"] * len(values), "warning"]
