@@ -17,7 +17,7 @@ from splitbrain.harness.clusters.docker.attach import PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.container_files import open_files
 from splitbrain.harness.clusters.docker.copies.events import WORKING_DIR, describe_origin
 from splitbrain.harness.clusters.docker.copies.origins import Origins, describe_env_files, read_origins
-from splitbrain.harness.clusters.docker.engine import RUN, Engine
+from splitbrain.harness.clusters.docker.engine import RUN, Engine, is_owner_alive
 from splitbrain.harness.core.private_values import list_tokens
 from splitbrain.harness.core.secret_search import MAX_FILE_BYTES, SECRETS_FOLDER, Settings, register_settings
 
@@ -52,18 +52,25 @@ def _inspect_existing(engine: Engine, containers: Collection[str]) -> dict[str, 
 def _find_origins(inspection: Inspection) -> Origins:
     """Read the files that a container's labels name. If they are not on this machine, any of its values may be from a private place."""
     labels = inspection["Config"].get("Labels") or {}
-    if RUN in labels or WORKING_DIR not in labels:
+    if _is_of_live_copy(labels) or WORKING_DIR not in labels:
         return Origins(frozenset(), (), ())
+    if RUN in labels:  # a kept copy, whose file spells out all values
+        return Origins(frozenset(), (), (SECRETS_FOLDER,))
     origin, folder = describe_origin(labels), labels[WORKING_DIR]
     origins = read_origins(origin["files"], [*origin["env_files"], os.path.join(folder, ".env")], folder)
     return origins if origin["files"] else origins._replace(secret_paths=(SECRETS_FOLDER,))
+
+
+def _is_of_live_copy(labels: Mapping[str, str]) -> bool:
+    """Return whether a container belongs to a run in progress, which has found its secrets in the original's files."""
+    return RUN in labels and is_owner_alive(labels)
 
 
 def _add_origins(engine: Engine, inspection: Inspection, settings: Settings) -> Settings:
     """Return the settings with what is public about them: that which the Compose files or the image spell out."""
     config = inspection["Config"]
     labels = config.get("Labels") or {}
-    if RUN in labels:  # a copy's secrets were found in the original's files
+    if _is_of_live_copy(labels):
         return settings
     public = set(_find_origins(inspection).public)
     with contextlib.suppress(NotFound):

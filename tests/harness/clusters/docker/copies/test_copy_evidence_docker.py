@@ -116,3 +116,15 @@ def test_look_prints_no_password_of_the_set_up(image, tmp_path):
     done = run_splitbrain(tmp_path, "look", "--compose", "compose.yaml", "--set-up", "true MadeUp4")
     assert "--set-up" in done.stdout
     assert not list_leaks(tmp_path, done)
+
+
+def test_values_of_env_files_are_masked_whatever_they_are_called(image, tmp_path):
+    (tmp_path / ".env").write_text("LICENCE=MadeUp-7Hq2Lx9\n")
+    (tmp_path / "db.env").write_text("HOOK=https://chat.test/MadeUp-3Rw8Zk5\nEVICT=allkeys-lru\n")
+    command = ["sh", "-c", "echo error: ${LICENCE} $$HOOK $$EVICT; exit 1"]
+    write_compose(tmp_path, {"db": {"image": image, "command": command, "env_file": "db.env"}})
+    done = run_splitbrain(tmp_path, *RUN)
+    assert "error: *** *** allkeys-lru" in done.stderr
+    assert not list_leaks(tmp_path, done)
+    (logs,) = tmp_path.glob("store/*/logs")
+    assert logs.parent.stat().st_mode & 0o777 == 0o700

@@ -12,6 +12,7 @@ from splitbrain.harness.clusters.docker.copies.events import CONFIG_FILES, ENV_F
 from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
+from splitbrain.harness.clusters.docker.engine import STARTED, run_labels
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.masking import mask_output
 from splitbrain.harness.core.protocols.cluster import Completed
@@ -46,8 +47,9 @@ def project(tmp_path, monkeypatch):
     return tmp_path
 
 
-def attach(monkeypatch, folder, variables, files):
+def attach(monkeypatch, folder, variables, files, more_labels=()):
     labels = {PROJECT: "shop", WORKING_DIR: str(folder), CONFIG_FILES: str(folder / "compose.yaml"), ENV_FILES: str(folder / "ci.env")}
+    labels.update(more_labels)
     engine = MagicMock()
     engine.api.inspect_container.return_value = {
         "Id": str(folder),
@@ -76,6 +78,13 @@ def test_an_attached_project_has_its_private_values_masked(project, monkeypatch)
 def test_a_project_whose_files_are_elsewhere_has_its_values_masked(project, monkeypatch):
     attach(monkeypatch, project / "gone", ["PAY=Pay7Hq2Lx9", "SUM=Image7Hq2Lx9", "FSYNC=everysec"], {"/run/secrets/a": "File7Hq2Lx9"})
     assert mask_output("Pay7Hq2Lx9 File7Hq2Lx9 Image7Hq2Lx9 everysec") == "*** *** Image7Hq2Lx9 everysec"
+
+
+@pytest.mark.parametrize(("is_kept", "stored"), [(True, "***"), (False, "Public7Hq2Lx9")])
+def test_the_file_of_a_kept_copy_makes_nothing_public(project, monkeypatch, is_kept, stored):
+    labels = run_labels("abc123", 0, "node") | ({STARTED: "earlier"} if is_kept else {})
+    attach(monkeypatch, project, ["ID=Public7Hq2Lx9"], {}, labels)
+    assert mask_output("Public7Hq2Lx9") == stored
 
 
 def test_a_copy_has_its_private_values_masked(project):
