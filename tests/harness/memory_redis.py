@@ -131,7 +131,7 @@ class Connection:
                 server.indexes.remove(name)
             case ("SUBSCRIBE", _):
                 self.is_subscribed = True
-            case ("CLIENT", "SETNAME" | "NO-TOUCH" | "TRACKING" | "ID", *_) | ("WAIT", int(), int()):
+            case ("CLIENT", "SETNAME" | "NO-TOUCH" | "TRACKING" | "ID", *_) | ("WAIT", int(), int()) | ("SAVE",):
                 pass
             case _:
                 return self.describe_server(command)

@@ -27,7 +27,15 @@ from splitbrain.harness.recording.state.redis_definitions import (
     read_definitions,
     save_definitions,
 )
-from splitbrain.harness.recording.state.redis_server import Command, check_server, find_outsider, read_max_bytes, read_time, transact
+from splitbrain.harness.recording.state.redis_server import (
+    Command,
+    check_server,
+    find_outsider,
+    read_max_bytes,
+    read_time,
+    renew_snapshot,
+    transact,
+)
 from splitbrain.harness.recording.state.restorable import UNTOUCHED, RestoreError, Site
 from splitbrain.harness.recording.state.versions import Archive, Versions, compute_digest
 from splitbrain.harness.scenarios.stores.redis import BATCH, READERS, RedisStore, Tracker, explain_errors
@@ -357,10 +365,10 @@ class RedisState(ObservedState):
         return ""
 
     def finish(self) -> list[str]:
-        _put_back(self._keys, self._folder)
+        remarks = _put_back(self._keys, self._folder)
         called = {name.decode().lower().removeprefix("cmdstat_") for name in self._keys.counters - self._first_counters}
         commands = [name.replace("|", " ").upper() for name in OTHER_COMMANDS if name in called]
-        return [f"{command} was run on {self.service}, and was not undone" for command in commands]
+        return remarks + [f"{command} was run on {self.service}, and was not undone" for command in commands]
 
     def is_erased(self) -> bool:
         return _is_erased(self._keys)
@@ -428,8 +436,7 @@ class RedisRecovery:
                 redis_copy.write_instructions(site, link, folder)
 
     def restore(self) -> list[str]:
-        _put_back(self._keys, self._folder)
-        return []
+        return _put_back(self._keys, self._folder)
 
     def is_erased(self) -> bool:
         return _is_erased(self._keys)
@@ -453,14 +460,17 @@ def _is_erased(keys: Keyspace) -> bool:
     return any(entry and not entry.deadline and key not in keys.versions.present for key, entry in plan.items())
 
 
-def _put_back(keys: Keyspace, folder: Path) -> None:
-    """Restore as much of checkpoint 0 as possible, and raise RestoreError if that is not all."""
+def _put_back(keys: Keyspace, folder: Path) -> list[str]:
+    """Restore as much of checkpoint 0 as possible, and raise RestoreError if that is not all. Return remarks."""
     problems = []
     if wanted := load_definitions(folder):
         problems += [_put_back_indexes(keys, wanted, folder), _put_back_libraries(keys, wanted)]
     problems.append(_put_back_keys(keys))
     if any(problems):
         raise RestoreError("; ".join(filter(None, problems)))
+    with keys.connect():
+        why = renew_snapshot(keys.tracker.link)
+    return [f"the RDB file of {keys.site.service} may have a trial's keys until its next snapshot: {why}"] if why else []
 
 
 def _put_back_indexes(keys: Keyspace, wanted: Definitions, folder: Path) -> str:

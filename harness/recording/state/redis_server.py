@@ -78,6 +78,24 @@ def find_outsider(site: Site, link: Link) -> str:
     return ""
 
 
+def renew_snapshot(link: Link) -> str:
+    """Write the present keys to the RDB file, which a restart would load. Return why that has failed, or "".
+
+    A server that takes no snapshots gets none. Raise OSError while one is under way, since that may be of an earlier state.
+    """
+    [schedule] = link.call_all([("CONFIG", "GET", "save")])
+    has_no_schedule = bool(schedule) and not schedule[1]
+    if has_no_schedule and not re.search(rb"rdb_last_bgsave_time_sec:\d|cmdstat_save:", link.call("INFO", "ALL")):
+        return ""
+    try:
+        link.call("SAVE")
+    except redis.ResponseError as error:
+        if "in progress" in str(error) or str(error).startswith("BUSY"):
+            raise ConnectionError("it is busy") from error
+        return f"the server answered SAVE with {str(error)[:200]!r}"
+    return ""
+
+
 def read_setting(link: Link, name: str) -> str:
     """Return a setting, or "" if the server does not have it or does not tell."""
     [reply] = link.call_all([("CONFIG", "GET", name)])

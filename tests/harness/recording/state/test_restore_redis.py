@@ -400,3 +400,26 @@ def test_only_a_removed_key_without_a_deadline_counts_as_erased(tmp_path):
             assert not state.is_erased()
             server.flushall()
             assert state.is_erased()
+
+
+@cluster
+@pytest.mark.parametrize("schedule", ["", "3600 1"])
+def test_a_restart_loads_no_state_of_a_trial(tmp_path, schedule):
+    (data := tmp_path / "data").mkdir()
+    (journal := tmp_path / "journal").mkdir()
+    with start_redis("--dir", data, "--save", schedule) as server:
+        server.set("user", "ann")
+        with begin(server.port, journal) as state:
+            server.rpush("outbox", "mail of a trial")
+            server.save()
+            assert state.finish() == []
+        snapshot = (data / "dump.rdb").read_bytes()
+    assert b"ann" in snapshot and b"outbox" not in snapshot
+
+
+@cluster
+def test_a_server_without_snapshots_gets_none(tmp_path):
+    (data := tmp_path / "data").mkdir()
+    with start_redis("--dir", data) as server, begin(server.port, tmp_path) as state:
+        server.set("user", "ann")
+        assert state.finish() == [] and not list(data.iterdir())
