@@ -98,11 +98,11 @@ def find_code() -> Path:
     return Path(read_option("code") or TOP).resolve()
 
 
-def run_timed(arguments: list[str], base_url: str) -> tuple[int, dict[str, Any]]:
+def run_timed(arguments: list[str], variables: dict[str, str]) -> tuple[int, dict[str, Any]]:
     """Run the command line and show its output. Return the exit code and the times; those after the recording count from its end."""
     start, recorded_s, found_s = time.monotonic(), 0.0, []
     command = [sys.executable, "-u", "-P", "-m", "splitbrain", *arguments]
-    environment = os.environ | {"BASE_URL": base_url, "PYTHONPATH": str(find_code())}
+    environment = os.environ | variables | {"PYTHONPATH": str(find_code())}
     pipes: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     with subprocess.Popen(command, cwd=TOP, env=environment, text=True, **pipes) as run:
         try:
@@ -121,13 +121,19 @@ def run_timed(arguments: list[str], base_url: str) -> tuple[int, dict[str, Any]]
 
 def record_case(name: str, start_project: Callable[[], str]) -> dict[str, Any]:
     """Record a case once, and return its figures."""
-    case, project, store = CASES[name], start_project(), INSTALLED / "store" / f"recorded-{name}"
+    case, store = CASES[name], INSTALLED / "store" / f"recorded-{name}"
     script = Path(read_option("script") or case.folder / ("e2e.py" if case.planted else "use.py"))
-    options = ["--compose", project, "--yes", "--store", str(store), "--no-html"]
+    command = [sys.executable, str(script)]
+    if case.planted:  # on a copy, since loyalty's broker cannot be restored
+        options, variables = ["--compose", str(case.folder / "compose.yaml")], {"BUGS": case.planted}
+    else:
+        command.append(project := start_project())
+        options = ["--compose", project, "--yes", "--yes-outside"]
+        variables = {"BASE_URL": f"http://{wait_for_service(*case.ready, project)}"}
+    options += ["--store", str(store), "--no-html"]
     options += ["--time-limit", limit] if (limit := read_option("time-limit")) else []
     options += ["--scope", scope] if (scope := read_option("scope")) else []
-    command = [sys.executable, str(script), f"--compose={project}" if case.planted else project]
-    code, times = run_timed(["run", *options, "--", *command], f"http://{wait_for_service(*case.ready, project)}")
+    code, times = run_timed(["run", *options, "--", *command], variables)
     if code not in (0, 1, 2):
         return {"passed": False, "exit": code}
     results = json.loads((store / "latest" / "results.json").read_text())

@@ -106,7 +106,7 @@ def run_case(name: str) -> dict[str, Any]:
             probes = retry(partial(open_probes, case.stack, project))
         except (OSError, RuntimeError) as error:
             return {"passed": False, "output": f"the application did not start: {error}"}
-        arguments = ["run", case.stack.system_file, "--compose", project.name, *shlex.split(case.options)]
+        arguments = ["run", case.stack.system_file, "--compose", project.name, "--yes-outside", *shlex.split(case.options)]
         with run_probes(probes) as attempts:
             code, output, seconds = run_splitbrain(*arguments, env={"GITEA_LOGIN": GITEA_LOGIN})
     print(f"$ splitbrain {shlex.join(arguments)}\n{output}", flush=True)

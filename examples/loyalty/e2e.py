@@ -10,7 +10,7 @@ import urllib.request
 import uuid
 
 parser = argparse.ArgumentParser(description=__doc__)
-parser.add_argument("--compose", default="loyalty", help="name of the running Compose project")
+parser.add_argument("--compose", default=os.environ.get("COMPOSE_PROJECT_NAME", "loyalty"), help="name of the running Compose project")
 labels = [f"--filter=label=com.docker.compose.{label}" for label in (f"project={parser.parse_args().compose}", "service=api")]
 container = subprocess.check_output(["docker", "ps", "-q", *labels], text=True).strip()
 template = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"

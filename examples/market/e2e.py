@@ -2,13 +2,14 @@
 
 import argparse
 import json
+import os
 import subprocess
 import time
 import urllib.error
 import urllib.request
 
 parser = argparse.ArgumentParser(description=__doc__)
-parser.add_argument("--compose", default="market", help="name of the running Compose project")
+parser.add_argument("--compose", default=os.environ.get("COMPOSE_PROJECT_NAME", "market"), help="name of the running Compose project")
 project = parser.parse_args().compose
 
 

@@ -50,9 +50,8 @@ class RunCommand(RepeatWarningCommand):
         if "--" in args:
             own, command = args[: args.index("--")], args[args.index("--") + 1 :]
             is_target = len(command) == 1 and (command[0].lower().endswith(".toml") or "://" in command[0])
-            if not is_target and (
-                len(command) > 1 or any(word.partition("=")[0] in ("--compose", "-f", "--file", "--label", "--containers") for word in own)
-            ):
+            has_selection = any(word.partition("=")[0] in ("--compose", "-f", "--file", "--label", "--containers") for word in own)
+            if not is_target and (len(command) > 1 or has_selection or any(map(split_compose_files, own[:1]))):
                 args, ctx.meta[COMMAND] = (args, None) if command and "://" in command[0] else (own, command)
         ctx.meta[HELP_MODE] = next((mode for option, mode in pairwise(args) if option in ctx.help_option_names), "")
         return super().parse_args(ctx, args)

@@ -13,7 +13,7 @@ OVERVIEW_OPTIONS = {  # heading -> the parameters that plain `--help` has under 
     "Other tests": ("target", "schedule", "time_limit", "workload"),
 }
 ALL = "all"
-_ATTACHED = {"service", "label", "keep_data", "client", "isolation_table", "yes"}
+_ATTACHED = {"service", "label", "keep_data", "client", "isolation_table", "yes", "yes_outside"}
 _STARTED = {"nodes", "cluster", "keep"}
 _BY_URL = {"urls", "max_connections", "max_traffic", "keep_data", "isolation_table", "yes"}
 
@@ -35,11 +35,11 @@ MODES = {
         f"Each of these failures is played alone, the first only with --apply: {', '.join(list_failure_names())}.",
     ),
     "recording": Mode(
-        "Test an application with the requests of its own tests.", ("--compose shop -- pytest tests/e2e", "--compose shop --record")
+        "Test an application with the requests of its own tests.", ("compose.yaml -- pytest tests/e2e", "compose.yaml --record")
     ),
     "scenarios": Mode(
         "Test an application with the requests in a file.",
-        ("shop.toml --compose shop", "shop.toml --context kind-dev --namespace shop --trial checkout"),
+        ("shop.toml --compose compose.yaml", "shop.toml --context kind-dev --namespace shop --trial checkout"),
     ),
     "containers": Mode(
         "Test a database that is running in Docker.",

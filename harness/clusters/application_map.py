@@ -55,6 +55,13 @@ class ApplicationMap:
         databases = self.list_databases()
         return len(self.members) > 1 and bool(databases) and all(system.target in COORDINATORS for system in databases)
 
+    def is_application(self) -> bool:
+        """Return False if the members are a data store: a known one, or a cluster that uses at most a coordinator."""
+        if not self.members or self.is_database():
+            return False
+        is_cluster = self.has_peers() or len({self._services[node].name for node in self.members}) > 1
+        return not is_cluster or any(system.target not in COORDINATORS for system in self.list_databases())
+
     def list_databases(self) -> list[DetectedSystem]:
         """Return the systems that the application uses. Those that can fail over come first, and caches come last among equals."""
         reached = set(self._list_reached())

@@ -19,6 +19,15 @@ def describe_limits(application: Application, opened: Opened) -> list[str]:
     return [HEADING, *(f"  {clause}" for clause in dict.fromkeys(clauses))] if clauses else []
 
 
+def list_brokers(application: Application) -> list[str]:
+    """Return the services that run a broker or an object store, whose content is never restored."""
+    brokers = {name for name, container in application.containers.items() if list_programs(container).intersection(OTHER_SERVERS)}
+    for system in detect_systems(application.containers):
+        if system.target in BROKERS:
+            brokers.update(name for name, instance in system.instances.items() if instance.serves)
+    return sorted(set(map(application.get_service, brokers)))
+
+
 def _list_unobserved(opened: Opened) -> Iterator[str]:
     for unseen in opened.unseen.values():
         yield f"{unseen.reason}, so requests that write only there are not tested"
@@ -27,15 +36,12 @@ def _list_unobserved(opened: Opened) -> Iterator[str]:
 
 
 def _list_server_limits(application: Application) -> Iterator[str]:
-    brokers = {name for name, container in application.containers.items() if list_programs(container).intersection(OTHER_SERVERS)}
     for system in detect_systems(application.containers):
-        if system.target in BROKERS:
-            brokers.update(name for name, instance in system.instances.items() if instance.serves)
         if system.target == "postgres":
             for name in system.instances:
                 with contextlib.suppress(OSError, queries.import_driver("postgres").Error):  # opening its store has explained that
                     yield from _explain_postgres_tls(application, locate_server(application, system, name))
-    for service in sorted(set(map(application.get_service, brokers))):
+    for service in list_brokers(application):
         yield f"what {service} holds is not restored between trials, so a late retry can disturb a later trial"
 
 

@@ -1,4 +1,7 @@
-"""A run that records requests and tests them: it asks, saves the data, records, runs the campaign, and puts the data back."""
+"""A run that records requests and tests them: it asks, saves the data, records, runs the campaign, and puts the data back.
+
+On a copy, it neither asks nor puts anything back.
+"""
 
 from __future__ import annotations
 
@@ -10,16 +13,18 @@ import threading
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import NamedTuple
 
-from splitbrain.harness.clusters.admission import can_ask
+from splitbrain.harness.clusters.admission import can_ask, print_notices
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.recording.campaign import ReplayCampaign
 from splitbrain.harness.recording.command import read_line
+from splitbrain.harness.recording.on_copy import take_over_ports
 from splitbrain.harness.recording.recorder import record
 from splitbrain.harness.recording.replaying import finish_first
 from splitbrain.harness.recording.state.project import ProjectState
+from splitbrain.harness.run.preparation.real_effects import find_original
 from splitbrain.harness.scenarios.application import POLL_S, Application
 from splitbrain.harness.scenarios.campaign import Campaign, Settings
 from splitbrain.harness.scenarios.containers import ContainerApplication
@@ -43,7 +48,7 @@ class Wishes(NamedTuple):
     only         the one finding to try
     accept       a finding's name -> why it is acceptable
     mounts       the bind mounts and external volumes that may be overwritten
-    may_restore  consent to overwriting the data; `may_resend` is that to replays which may reach allowed hosts
+    may_restore  consent to overwriting the data
     """
 
     command: Sequence[str] = ()
@@ -51,7 +56,6 @@ class Wishes(NamedTuple):
     accept: Mapping[str, str] = {}
     mounts: Sequence[str] = ()
     may_restore: bool = False
-    may_resend: bool = False
 
 
 class RecordedRun(ScenarioRun):
@@ -69,14 +73,12 @@ class RecordedRun(ScenarioRun):
         wishes = self._wishes
         state = await call_in_thread(ProjectState, application, run_id, wishes.mounts)
         try:
-            overwritten = await call_in_thread(state.describe)
-            ending = await call_in_thread(state.describe_ending)
-            limits = await call_in_thread(state.describe_limits)
-            await self._ask(overwritten, [*state.unrestored.values(), *state.notes], [*ending, *limits])
+            await self._admit(application, state)
             await application.wait_for_workers()
             await call_in_thread(state.begin)
-            log.left_behind.append(NOT_RESTORED)  # in case this process is killed
-            log.unrestored_run = run_id
+            if self._plan.is_borrowed:
+                log.left_behind.append(NOT_RESTORED)  # in case this process is killed
+                log.unrestored_run = run_id
             campaign = ReplayCampaign(self._suite, application, self._settings, log, self._say, emit, state, wishes.accept)
             self._names = campaign.names
             campaign.confirmer.describe_replay = self._describe_replay
@@ -91,26 +93,32 @@ class RecordedRun(ScenarioRun):
         finally:
             await finish_first(self._put_back(application, state))  # a first interruption may come only now
 
-    async def _ask(self, overwritten: Sequence[str], unrestored: Sequence[str], ending: Sequence[str]) -> None:
-        """Name what will be overwritten, and raise UsageError unless the user agrees to that, and to replays that may leave the project."""
+    async def _admit(self, application: Application, state: ProjectState) -> None:
+        """Say what cannot be tested. Lead the usual addresses to a copy, or get the consent to overwrite a running project."""
+        overwritten = await call_in_thread(state.describe)
         if not overwritten:
             hint = "see docs/guides/recording.md for the databases that can be; for others, write a scenario with `see` steps"
-            problem = "; ".join(["the project has no data that can be restored", *unrestored])
+            problem = "; ".join(["the project has no data that can be restored", *state.unrestored.values(), *state.notes])
             raise UsageError(problem, UNTOUCHED, hint)
+        limits = await call_in_thread(state.describe_limits)
+        if (copy := self._plan.copy) is not None:
+            print_notices([*limits, *(f"note: {note}" for note in state.notes)])
+            if leads := await take_over_ports(application, copy.original_ports):
+                self._say(f"in the copy, {', '.join(leads)}")
+            return
+        if lasting := await call_in_thread(state.list_lasting):
+            hint = await call_in_thread(suggest_recording_on_copy, self._plan, self._wishes.command)
+            raise UsageError(f"the trials could change what Splitbrain cannot put back: {'; '.join(lasting)}", UNTOUCHED, hint)
+        await self._ask(overwritten, [*await call_in_thread(state.describe_ending), *limits])
+
+    async def _ask(self, overwritten: Sequence[str], remarks: Sequence[str]) -> None:
+        """Name what will be overwritten, and raise UsageError unless the user agrees to that."""
         lines = ["Before each trial, this data is overwritten with an earlier state, and at the end with its present one:"]
         lines += [*(f"  {each}" for each in overwritten), "What anybody else writes to it meanwhile is lost."]
-        if unrestored:
-            lines.append("This is not restored between trials; unless it is named above, it keeps what the tests and their replays write:")
-            lines += [f"  {each}" for each in unrestored]
-        for line in [*lines, *ending]:
+        for line in [*lines, *remarks]:
             print(escape_line(line), file=sys.stderr, flush=True)
         if not (self._wishes.may_restore or await _is_agreed("Overwrite it?")):
             raise UsageError("overwriting the data was not confirmed", UNTOUCHED, "if it is a test system's, add --yes")
-        hosts = ", ".join(self._suite.allow)
-        question = f"Each request is sent many times, and what it sends to {hosts} cannot be undone. Go on?"
-        if hosts and not (self._wishes.may_resend or await _is_agreed(question)):
-            hint = "add --yes-outside if that may get each call many times; otherwise put a mock into the project"
-            raise UsageError(f"replaying requests that may reach {hosts} was not confirmed", UNTOUCHED, hint)
 
     async def _put_back(self, application: Application, state: ProjectState) -> None:
         """Restore the data once nothing is under way that could write afterwards: a held message, a request, a job, another restore."""
@@ -148,6 +156,14 @@ class RecordedRun(ScenarioRun):
         ]
         source = ["--", *wishes.command] if wishes.command else [FROM_BROWSER]
         return shlex.join(["splitbrain", "run", *self._log.attach, *options, "--trial", name, *source])
+
+
+def suggest_recording_on_copy(plan: Plan, command: Sequence[str]) -> str:
+    """Return a hint with the commands that record on a copy of a running project. It may be stored, so the tests' command is not in it."""
+    original = find_original(plan)
+    stop = shlex.join(["docker", "stop", *original.containers])
+    run = shlex.join(["splitbrain", "run", *original.copy_options, *(FROM_TESTS if command else FROM_BROWSER).split()])
+    return f"let a disposable copy take the project's place: `{stop} && {run}`"
 
 
 async def _is_agreed(question: str) -> bool:

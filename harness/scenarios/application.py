@@ -18,6 +18,7 @@ from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGon
 from splitbrain.harness.core.errors import LostError, SetupError
 from splitbrain.harness.core.protocols.cluster import ExcludedContainer
 from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.secret_search import register_settings
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.scenarios.rules import suggest
@@ -35,6 +36,7 @@ class Application(ABC):
     """An attached project. `containers` maps a name to its facts, and `services` maps it to its service."""
 
     requirement: ClassVar[str]  # the hint if the relay does not start
+    copy: Copy | None = None  # if the containers are those of a disposable copy
     clock_ahead_s = 0.0  # how far the containers' clock is known to be ahead of ours
 
     def __init__(self, containers: Mapping[str, Container], services: Mapping[str, str], left_out: Sequence[ExcludedContainer]) -> None:

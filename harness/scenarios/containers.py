@@ -52,6 +52,7 @@ class ContainerApplication(Application):
     def __init__(self, engine: Engine, attach: Attach, run_id: str) -> None:
         self._engine = engine
         self._run_id = run_id
+        self.copy = attach.copy
         self._inspector = Inspector(engine)
         nodes, left_out = select_containers(engine, attach)
         register_container_secrets(engine, [node.label for node in nodes])
@@ -67,7 +68,7 @@ class ContainerApplication(Application):
         self._ids = {name: snapshot.container for name, snapshot in self._snapshots.items()}
         self._located: dict[str, tuple[float, ContainerSnapshot]] = {}  # each with the time at which it expires
         self._link = AgentLink()
-        self._endpoints = Endpoints(engine, run_id, os.getpid())
+        self._endpoints = Endpoints(engine, run_id, os.getpid(), is_copy=attach.copy is not None)
         self._loop = asyncio.get_running_loop()
         self._last_look_s = LAST_LOOK_S
 
@@ -259,6 +260,9 @@ class ContainerApplication(Application):
         await self._link.start(agent_argv(self._run_id, labels, list(self.containers), program=RELAY))
         members = [self._describe_member(name) for name in self.containers if name not in (*on_host, *guests)]
         self._states = await self.call("open", run=self._run_id, members=members, allow=list(allow))
+        if self.copy is not None:  # from now on, a step in Python can connect only to the copy
+            for name, snapshot in self._snapshots.items():
+                await asyncio.to_thread(self._endpoints.follow, name, snapshot)
         self._engine.error_class = LostError
         self._engine.leftovers_note = "a container may still be down"
 

@@ -27,6 +27,8 @@ from splitbrain.harness.core.protocols.cluster import Emit, Say
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.text_encoding import normalize_text
 from splitbrain.harness.report.kinds import RunReport, make_report
+from splitbrain.harness.run.preparation.consent import confirm_use
+from splitbrain.harness.run.preparation.real_effects import ask_about_real_effects
 from splitbrain.harness.run.progress.live import LiveView, is_terminal
 from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.harness.scenarios.application import Application
@@ -52,8 +54,8 @@ class ScenarioRun:
 
     def __init__(self, suite: Suite, plan: Plan, settings: Settings, quiet: bool) -> None:
         if not plan.attach:
-            hint = "start it with docker compose up -d, and add --compose PROJECT; for pods, add --context NAME --namespace NAME"
-            raise UsageError("scenarios need a running application", way_out=hint)
+            hint = "add --compose FILE; for pods, add --context NAME --namespace NAME"
+            raise UsageError("scenarios need an application", way_out=hint)
         if settings.only:
             name = settings.only.partition(".")[0]
             names = [each.name for each in suite.scenarios]
@@ -65,7 +67,7 @@ class ScenarioRun:
         self._plan = plan
         self._settings = settings
         self.quiet = quiet
-        self._log = TrialLog(suite.source, _list_attach_options(plan), only=settings.only)
+        self._log = TrialLog(suite.source, _list_attach_options(plan), only=settings.only, on_copy=not plan.is_borrowed)
         source = Path(suite.source)
         self._text = normalize_text(source, source.read_bytes()).decode() if source.is_file() else ""
         self._secrets = get_registered_secrets()
@@ -128,9 +130,12 @@ class ScenarioRun:
         if task is not None and threading.current_thread() is threading.main_thread() and is_unhandled:
             loop.add_signal_handler(signal.SIGTERM, task.cancel)
         events.phase("attach")
-        async with open_application(plan.attach, run_id, self._suite.allow, plan.offline, self._say) as application:
+        allow = self._suite.allow if plan.is_borrowed else ()  # so a copy's attempts to reach those hosts are listed too
+        async with open_application(plan.attach, run_id, allow, plan.offline, self._say) as application:
             log.services = application.count_services()
             log.notes = application.notes
+            if self._suite.allow and not plan.is_borrowed:
+                log.notes.append("`allow` has no effect on a copy, which reaches no outside host")
             log.left_behind = application.left_behind
             log.broken_containers = application.broken_containers
             with report_write_errors(folder.parent, "the application is as it was"):
@@ -174,6 +179,22 @@ class ScenarioRun:
             print(escape_line(mask_distinctive(line)), file=sys.stderr, flush=True)
 
 
+def confirm_running_application(
+    suite: Suite, plan: Plan, suggest_copy: Callable[[], str], *, accepts_real_effects: bool, is_confirmed: bool = True
+) -> None:
+    """Raise UsageError if trials would play on a running application without the user's consent: --yes-outside, and --yes at a terminal."""
+    if accepts_real_effects or not plan.is_borrowed:
+        confirm_use(plan, is_confirmed)
+        return
+    risks = [
+        "outside hosts are blocked only during the run, so mail or payments that the trials leave in a queue are sent after it",
+        "its containers are crashed, and it keeps all that the trials change and Splitbrain does not put back, such as a server's settings",
+    ]
+    if suite.allow:
+        risks.append(f"each request is sent many times, and what it sends to {', '.join(suite.allow)} cannot be undone")
+    ask_about_real_effects(risks, suggest_copy())
+
+
 def _list_attach_options(plan: Plan) -> list[str]:
     options = [
         *plan.compose_options.items(),
@@ -193,5 +214,7 @@ def _add_blocked(error: SplitbrainError, log: TrialLog) -> SplitbrainError:
         return error
     service, host, port = log.blocked[0]
     hint = f'if it may really be called, add allow = ["{host}"] at the top; otherwise put a mock of it into the project'
+    if log.on_copy:
+        hint = "put a mock of it into the project, since a copy reaches no outside host"
     blocked = f"A connection from {service} to {host}:{port}, outside the project, was blocked"
     return type(error)(error.seen, ". ".join(filter(None, [error.left, blocked])), hint)

@@ -339,6 +339,7 @@ class TrialLog(msgspec.Struct):
     unrestored_run  the run's id, for `heal`, if the user's data has not been put back
     uses       how the application reads the tables that change
     data       the user's patterns of tables and columns in which every difference counts
+    on_copy    the run was on a disposable copy
     """
 
     source: str
@@ -362,6 +363,7 @@ class TrialLog(msgspec.Struct):
     unrestored_run: str = ""
     uses: list[TableUse] = []
     data: list[str] = []
+    on_copy: bool = False
 
 
 def normalize_table(table: str) -> str:

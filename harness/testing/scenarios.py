@@ -19,7 +19,7 @@ from splitbrain.harness.experiments.single_run import RunEnd, complete_run
 from splitbrain.harness.run.preparation.project_files import settle_project_files
 from splitbrain.harness.scenarios.campaign import Settings
 from splitbrain.harness.scenarios.file import validate_suite
-from splitbrain.harness.scenarios.runs import ScenarioRun
+from splitbrain.harness.scenarios.runs import ScenarioRun, confirm_running_application
 from splitbrain.harness.scenarios.scenario import DEFAULT_WITHIN_S, Scenario, Step, Suite
 from splitbrain.harness.store.plan import Plan, check_attach
 from splitbrain.harness.testing.calls import Judged, format_compose, print_message
@@ -49,11 +49,12 @@ def run_scenarios(
     set_up: str = "",
     env_file: str | os.PathLike[str] | Sequence[str | os.PathLike[str]] = (),
     project_directory: str | os.PathLike[str] = "",
+    yes_outside: bool = False,
 ) -> Judged:
-    """Test a running compose project, a copy of Compose files, or the pods of a namespace, with these scenarios, and return the verdict.
+    """Test a copy of Compose files, a running compose project, or the pods of a namespace, with these scenarios, and return the verdict.
 
     `ready`, `service`, `within`, `allow`, `ignore`, `data`, `given` and `headers` are the keys at the top of a scenario file; `trial`,
-    `time_limit`, `exhaustive`, `profile`, `without`, `set_up`, `env_file` and `project_directory` are the command's options.
+    `time_limit`, `exhaustive`, `profile`, `without`, `set_up`, `env_file`, `project_directory` and `yes_outside` are the command's options.
     Progress goes to stderr unless `quiet`. Raise UsageError or SetupError if nothing was tested.
     """
     __tracebackhide__ = True  # pytest shows the caller's line
@@ -75,6 +76,8 @@ def run_scenarios(
     settle_project_files(plan)
     plan.cluster = plan.attached_cluster
     check_attach(plan)
+    copy_hint = "" if namespace else 'test a disposable copy, by giving the Compose file: compose="compose.yaml"'
+    confirm_running_application(suite, plan, lambda: copy_hint, accepts_real_effects=yes_outside)
     with interrupt_on_hangup(), _provide_copy(plan) as attached:
         end = _complete_run(ScenarioRun(suite, attached, settings, quiet=quiet), settings)
     if end.exit_code == EXIT_INTERRUPTED or end.results is None:

@@ -8,6 +8,7 @@ import os
 import resource
 import signal
 import time
+from functools import partial
 from typing import Any
 
 from ..agent.errors import Refused
@@ -17,6 +18,7 @@ from .entrance.visits import Entrance
 from .firewall import Table
 from .member import Member
 from .outside import Outside
+from .published import publish
 from .traffic import Traffic, Trap
 
 SILENCE_LIMIT_S = 10  # without a heartbeat, or with a blocked event loop, SIGALRM kills this process, which undoes everything
@@ -33,6 +35,7 @@ class Relay:
         self._callers: dict[str, tuple[str, str]] = {}  # address -> container and service
         self._host: Table | None = None
         self._entrance: Entrance | None = None
+        self._published: list[asyncio.Server] = []
         self._were_connected: set[str] = set()  # the containers whose direct connections were ended
 
     async def do_open(self, run: str, members: list[dict[str, Any]], allow: list[str]) -> Answer:
@@ -123,6 +126,14 @@ class Relay:
         """Return the messages since the last call."""
         return {"messages": self._traffic.take_log()}
 
+    async def do_publish(self, host_port: int, service: str, port: int) -> Answer:
+        """Lead a port of the host's loopback to a service's port. Return the `problem` if that is not possible."""
+        try:
+            self._published += await publish(host_port, partial(self._locate, service, port))
+        except OSError as error:
+            return {"problem": os.strerror(error.errno or 0)}
+        return {}
+
     async def do_record(self, direct: list[str], proxies: list[str], end_visits: bool) -> Answer:
         """Hold the requests that enter the project, except at the `direct` services, until `admit` lets them in.
 
@@ -192,6 +203,13 @@ class Relay:
         self._callers = {address: each for address, each in self._callers.items() if each[0] != member.name}
         self._callers |= dict.fromkeys(member.addresses, (member.name, member.service))
         asyncio.get_running_loop().add_reader(member.udp_copies, self._read_dns, member)
+
+    def _locate(self, service: str, port: int) -> tuple[str, int]:
+        """Return the address of a service's port. Once a container has exited, its address may be somebody else's."""
+        for member in self._members.values():
+            if member.service == service and member.addresses and member.is_running():
+                return member.addresses[0], port
+        raise ConnectionRefusedError(f"{service} is not running")
 
     def _end_calls(self, proxy: str) -> None:
         for member in self._members.values():

@@ -37,7 +37,7 @@ class MemoryDocker:
         self.api, self.inspected, self.volumes, self.changes, self.others = self, {}, {}, {}, []
         self.steps, self.proxies, self.no_reboot, self.stopped = [], set(), {}, set()
         self.create_container, self.start, self.close, self.create_host_config = MagicMock(), MagicMock(), MagicMock(), dict
-        self.application = MagicMock(ContainerApplication, containers={}, notes=[], sqlite_files={}, embedded_stores={})
+        self.application = MagicMock(ContainerApplication, copy=None, containers={}, notes=[], sqlite_files={}, embedded_stores={})
         self.application.configure_mock(
             get_service=lambda name: name.removesuffix("-1"),
             list_proxies=lambda: self.proxies,

@@ -60,7 +60,6 @@ REASONS_NOT_TO_RUN = {
     r"^splitbrain (search etcd .*--crash-points|track redis)$": "it takes longer than a page may; docs/evidence has its results",
     r"^splitbrain prepare --kernels$": "it takes minutes, and writes to the installed package",
     r"^pip wheel --no-deps \.$": "it needs a clone; the tutorial's test builds the wheel in tests/harness/wheel.py",
-    r"^docker compose -p shop up -d --build --wait$": "it is a step of a workflow, which only GitHub runs",
     r"^docker compose up -d( --build)?$": "it names the deployment that --apply rehearses, and asks the reader to type nothing",
     r" --apply upgrade\.yaml$": "it needs the reader's project, and an image from a registry",
     r"^docker (cp -a|volume ls -f dangling=true)$": "it rescues the data of the reader's project",

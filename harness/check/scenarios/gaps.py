@@ -255,7 +255,7 @@ def _list_undecided_notes(log: TrialLog, findings: list[Finding]) -> Iterator[st
 
 def _list_application_notes(log: TrialLog) -> Iterator[str]:
     """Yield what the run has noticed of the application as a whole: blocked connections, unreadable links and services that exited."""
-    if log.blocked:
+    if log.blocked and not log.on_copy:
         yield "the block on outside connections has ended, so jobs of this run that are still queued may now reach those hosts"
     yield from _list_opaque_notes([message for trial in log.trials for message in trial.messages])
     for name, count in Counter(name for trial in log.trials for name in trial.exited).items():

@@ -333,7 +333,7 @@ def _doubt_failure_without_fault(finding: Finding, log: TrialLog) -> Reason | No
         return Reason(
             "fails-without-fault",
             f"{rule}, perhaps because a connection from {service} to {host}:{port} was blocked",
-            hint=f'allow = ["{host}"] permits it',
+            hint="put a mock of it into the project" if log.on_copy else f'allow = ["{host}"] permits it',
         )
     if all(len(each.steps) < len(finding.scenario.steps) for each in finding.trials):
         return Reason(

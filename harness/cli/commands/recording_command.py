@@ -1,19 +1,23 @@
-"""`splitbrain run --compose PROJECT -- COMMAND` and `--record`: the part of `run` that records requests and tests them."""
+"""`splitbrain run --compose compose.yaml -- COMMAND` and `--record`: the part of `run` that records requests and tests them."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import ExitStack
+from functools import partial
 from typing import Any
 
-from splitbrain.harness.cli.commands.scenario_command import COPY_OPTIONS, OPTIONS, plan_application_run
+from splitbrain.harness.cli.commands.scenario_command import OPTIONS, plan_application_run
 from splitbrain.harness.cli.options import split_list_option
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.experiments.single_run import Run
+from splitbrain.harness.run.preparation.copies import provide_copy
+from splitbrain.harness.run.preparation.project_files import settle_project_files
 
-OWN_OPTIONS = {"record", "accept", "restore", "allow", "yes_outside", "scope", "shard"}
+OWN_OPTIONS = {"record", "accept", "restore", "allow", "scope", "shard"}
 POD_OPTIONS = {"context", "namespace", "agent_image", "agent_namespace"}
-APPLICABLE_OPTIONS = (OPTIONS | OWN_OPTIONS | {"yes"}) - POD_OPTIONS - COPY_OPTIONS - {"target"}
-USAGE = "splitbrain run --compose PROJECT -- pytest tests/e2e, or --record to use a browser"
+APPLICABLE_OPTIONS = (OPTIONS | OWN_OPTIONS) - POD_OPTIONS - {"target"}
+USAGE = "splitbrain run --compose compose.yaml -- pytest tests/e2e, or --record to use a browser"
 
 
 def is_recording(options: Mapping[str, Any], explicit: set[str]) -> bool:
@@ -25,13 +29,15 @@ def is_recording(options: Mapping[str, Any], explicit: set[str]) -> bool:
     return False
 
 
-def build_recorded_run(options: Mapping[str, Any], explicit: set[str]) -> Run:
-    """Return the run that the options ask for. Raise UsageError for options that do not fit."""
+def build_recorded_run(options: Mapping[str, Any], explicit: set[str], resources: ExitStack) -> Run:
+    """Return the run that the options ask for. Its copy lasts as long as `resources`. Raise UsageError for options that do not fit."""
     from splitbrain.harness.recording.accepted import load_accepted
     from splitbrain.harness.recording.command import check_command
+    from splitbrain.harness.recording.on_copy import refuse_running_original
     from splitbrain.harness.recording.planning import check_selection
-    from splitbrain.harness.recording.runs import RecordedRun, Wishes
+    from splitbrain.harness.recording.runs import RecordedRun, Wishes, suggest_recording_on_copy
     from splitbrain.harness.scenarios.campaign import Settings
+    from splitbrain.harness.scenarios.runs import confirm_running_application
 
     command = options.get("command")
     if options["target"] or options["urls"]:
@@ -44,14 +50,20 @@ def build_recorded_run(options: Mapping[str, Any], explicit: set[str]) -> Run:
         raise UsageError(f"--{unused[0].replace('_', '-')} does not apply to recorded requests", way_out="leave it out")
     check_selection(options["scope"], options["shard"], options["trial"])
     plan, limit_s = plan_application_run("recording", options, explicit)
-    if plan.compose_files:
-        problem = "recording needs a running project: a copy publishes no ports, so your requests would reach the original"
-        raise UsageError(problem, way_out=f"start it with `docker compose up -d`, then: {USAGE}")
     if not plan.attach:
-        raise UsageError("recording needs a running application", way_out=USAGE)
+        raise UsageError("recording needs an application", way_out=USAGE)
+    if plan.compose_files and options["allow"]:
+        hint = "put a mock of it into the project, or record the running project: --compose PROJECT"
+        raise UsageError("--allow does not apply to a copy, which reaches no outside host", way_out=hint)
     if command:
         check_command(command)
     suite, accept = load_accepted(options["accept"], split_list_option(options["allow"]))
-    wishes = Wishes(command or [], options["trial"], accept, options["restore"], options["yes"], options["yes_outside"])
+    wishes = Wishes(command or [], options["trial"], accept, options["restore"], options["yes"])
+    settle_project_files(plan)
+    if plan.compose_files:
+        refuse_running_original(plan.copy_source)
+    suggest_copy = partial(suggest_recording_on_copy, plan, wishes.command)
+    confirm_running_application(suite, plan, suggest_copy, accepts_real_effects=options["yes_outside"])  # the run asks about the data
+    plan = resources.enter_context(provide_copy(plan, is_application=True))
     settings = Settings(limit_s, "", options["exhaustive"], options["scope"], options["shard"])
     return RecordedRun(suite, plan, settings, bool(options["quiet"] or options["json"]), wishes)

@@ -56,7 +56,7 @@ def _dispatch_run(options: Mapping[str, Any], explicit: set[str], resources: Exi
         given, options = options, {**options, "target": "URL"}  # a malformed URL must not be reported
         options, explicit = _separate_urls(given, explicit)
         if is_recording(options, explicit):
-            run, plan = build_recorded_run(options, explicit), Plan("", compose=options["compose"])
+            run, plan = build_recorded_run(options, explicit, resources), Plan("", compose=options["compose"])
         elif "repeat" in explicit:
             from splitbrain.harness.cli.commands.repeat_command import repeat_command
 
@@ -129,6 +129,7 @@ def _make_request(options: Mapping[str, Any], explicit: set[str]) -> tuple[Reque
         confirmed=bool(options.get("yes")),
         other_options=tuple(list_other_options(options, explicit)),
         jobs=options.get("jobs"),
+        accepts_real_effects=bool(options.get("yes_outside")),
     )
     return request, bool(options["allow_commands"]) or not _is_replay(request.plan, target)
 

@@ -1,4 +1,4 @@
-"""`splitbrain run FILE.toml --compose PROJECT`: the part of `run` for a file of application scenarios."""
+"""`splitbrain run FILE.toml --compose compose.yaml`: the part of `run` for a file of application scenarios."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import math
 import shlex
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.experiments.single_run import Run
 from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.run.preparation.project_files import settle_project_files
+from splitbrain.harness.run.preparation.real_effects import suggest_copy
 from splitbrain.harness.scenarios.scenario import Suite
 from splitbrain.harness.store.kinds import SCENARIO_RUN, identify_run
 from splitbrain.harness.store.plan import Plan, check_attach, is_recorded, locate_compose_files, read_plan
@@ -35,6 +37,8 @@ OPTIONS = {
     "agent_namespace",
     "trial",
     "exhaustive",
+    "yes",
+    "yes_outside",
     "time_limit",
     "store",
     "offline",
@@ -44,7 +48,7 @@ OPTIONS = {
     "junit",
     "no_html",
 }
-REPEAT_OPTIONS = {"target", "repeat", "store", "quiet", "json", "no_html"}
+REPEAT_OPTIONS = {"target", "repeat", "yes", "yes_outside", "store", "quiet", "json", "no_html"}
 
 
 def find_suite(options: Mapping[str, Any], explicit: set[str]) -> Suite | None:
@@ -53,7 +57,7 @@ def find_suite(options: Mapping[str, Any], explicit: set[str]) -> Suite | None:
     if target and identify_run(Path(target).parent if Path(target).name == "plan.toml" else Path(target)) is SCENARIO_RUN:
         # The folder may be somebody else's, and its scenarios could read this user's environment or allow outside hosts.
         raise UsageError(
-            f"{target} is a run of scenarios, which is repeated from their file", way_out="splitbrain run FILE.toml --compose PROJECT"
+            f"{target} is a run of scenarios, which is repeated from their file", way_out="splitbrain run FILE.toml --compose compose.yaml"
         )
     if target.lower().endswith(".toml") and not is_system_file(target):
         from splitbrain.harness.scenarios.file import is_scenario_file, load_suite
@@ -64,9 +68,9 @@ def find_suite(options: Mapping[str, Any], explicit: set[str]) -> Suite | None:
                 raise UsageError(f"--{unused[0].replace('_', '-')} does not apply to the scenario file {target}", way_out=hint)
             return load_suite(Path(target))
     if options.get("trial"):
-        raise UsageError("--trial needs a scenario file", way_out="splitbrain run FILE.toml --compose PROJECT --trial NAME")
+        raise UsageError("--trial needs a scenario file", way_out="splitbrain run FILE.toml --compose compose.yaml --trial NAME")
     if options.get("exhaustive"):
-        raise UsageError("--exhaustive needs a scenario file", way_out="splitbrain run FILE.toml --compose PROJECT --exhaustive")
+        raise UsageError("--exhaustive needs a scenario file", way_out="splitbrain run FILE.toml --compose compose.yaml --exhaustive")
     return None
 
 
@@ -77,8 +81,16 @@ def build_scenario_run(suite: Suite, options: Mapping[str, Any], explicit: set[s
 
     plan, limit_s = plan_application_run(suite.source, options, explicit)
     settle_project_files(plan)
+    _confirm(suite, plan, options, options["trial"])
     plan = resources.enter_context(provide_copy(plan, is_application=True))
     return ScenarioRun(suite, plan, Settings(limit_s, options["trial"], options["exhaustive"]), bool(options["quiet"] or options["json"]))
+
+
+def _confirm(suite: Suite, plan: Plan, options: Mapping[str, Any], trial: str) -> None:
+    from splitbrain.harness.scenarios.runs import confirm_running_application
+
+    hint = partial(suggest_copy, plan, ["--trial", trial] if trial else [])
+    confirm_running_application(suite, plan, hint, accepts_real_effects=options["yes_outside"], is_confirmed=options["yes"])
 
 
 def plan_application_run(target: str, options: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, float | None]:
@@ -113,4 +125,5 @@ def build_trial_repeat(
         raise UsageError(f"{folder} has no trial from a scenario file to repeat", way_out=hint)
     plan.store = options["store"]
     suite, settings = load_suite(Path(plan.target)), Settings(only=trial.name if trial.injections else trial.scenario)
+    _confirm(suite, plan, options, settings.only)
     return plan, lambda attached: ScenarioRun(suite, attached, settings, quiet=True)

@@ -24,7 +24,18 @@ from splitbrain.harness.clusters.docker.engine import LABEL, ROLE, Engine, is_ow
 from splitbrain.harness.clusters.docker.images import AGENT, helper_tag
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 
-CAPABILITIES = ("NET_ADMIN", "NET_RAW", "SYS_PTRACE", "DAC_OVERRIDE", "KILL", "SYS_ADMIN", "SYS_NICE", "SETUID", "SETGID")
+CAPABILITIES = (
+    "NET_ADMIN",
+    "NET_RAW",
+    "SYS_PTRACE",
+    "DAC_OVERRIDE",
+    "KILL",
+    "SYS_ADMIN",
+    "SYS_NICE",
+    "SETUID",
+    "SETGID",
+    "NET_BIND_SERVICE",
+)
 CGROUPS = "/sys/fs/cgroup:/host/cgroup:rw"  # by default a container sees only its own groups, read-only
 UNCONFINED = "apparmor=unconfined"  # Docker's profile forbids mounts, and signalling or reading processes outside it
 FRAME_HEADER_SIZE = 8  # length of a frame's header in an attached stream

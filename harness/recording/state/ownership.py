@@ -116,7 +116,9 @@ class Project:
             yield
 
     def check_named(self) -> None:
-        """Raise SetupError if the user has named a mount that no container has."""
+        """Raise SetupError if the user has named a mount that no container has. A copy has its own in place of the original's."""
+        if self.application.copy is not None:
+            return
         mounts = [mount for each in self.mounts.values() for mount in each]
         if unknown := [name for name in self.named if ":/" not in name and not any(_is_named(mount, [name]) for mount in mounts)]:
             sources = ", ".join(sorted({mount.source for mount in mounts if mount.foreign})) or "none"
@@ -182,6 +184,8 @@ class Project:
         path = mount["Destination"]
         labels = container["Config"].get("Labels") or {}
         found = Mount(path, kind, source, "")
+        if self.application.copy is not None:  # all that it can write is private
+            return found._replace(subpath=_read_subpath(container, path))
         if kind == "volume":
             options = self.engine.api.inspect_volume(source).get("Options") or {}
             found = found._replace(foreign=self._describe_foreign_volume(source), subpath=_read_subpath(container, path))

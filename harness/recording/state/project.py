@@ -7,12 +7,13 @@ import importlib
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Any, TypeVar
 
 import msgspec
 
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
-from splitbrain.harness.recording.limits import describe_limits
+from splitbrain.harness.recording.limits import describe_limits, list_brokers
 from splitbrain.harness.recording.state import journal, sqlite_agent
 from splitbrain.harness.recording.state.files_helper import Helper
 from splitbrain.harness.recording.state.files_tree import Tree
@@ -65,7 +66,7 @@ class ProjectState:
         self._parts: dict[Part, Restorable] = {}
         self._journal: Journal | None = None
         self._sqlite: SqliteState | None = None
-        self.notes: list[str] = []  # which files are not restored; to be shown before the user agrees
+        self.notes: list[str] = []  # which files are not restored
         self.opened = Opened([], {})
         self.unrestored: dict[str, str] = {}
         try:
@@ -95,6 +96,11 @@ class ProjectState:
         reasons = [self._call(part, state.explain_no_copy) for part, state in self._parts.items()]
         return [f"No complete copy is possible: {reason}." for reason in reasons if reason] + self._halt.describe()
 
+    def list_lasting(self) -> list[str]:
+        """Return a clause for each store and folder that requests could change, and that is not restored."""
+        brokers = [f"what {service} holds is not restored" for service in list_brokers(self._application)]
+        return [*brokers, *self.unrestored.values(), *self.notes]
+
     def describe_limits(self) -> list[str]:
         """Return the lines about what cannot be tested."""
         return describe_limits(self._application, self.opened)
@@ -107,7 +113,7 @@ class ProjectState:
     def begin(self) -> None:
         """Save checkpoint 0 on disk. Raise SetupError if that cannot be done."""
         project = self._project
-        draft = Journal(journal.create_folder(journal.FOLDER, self._project.run_id))
+        draft = Journal(self._create_folder())
 
         def begin_part(index: int, state: Restorable) -> None:
             state.begin(draft.add_folder(index))
@@ -155,7 +161,10 @@ class ProjectState:
         return next(filter(None, (state.explain_unrestorable(first, last) for state in self._parts.values())), "")
 
     def close(self, before_restart: Callable[[], object] = lambda: None) -> Ending:
-        """Put back checkpoint 0, and restart the application. The journal is removed only if all the data has been verified."""
+        """Put back checkpoint 0, and restart the application. The journal is removed only if all the data has been verified.
+
+        A copy is left as it is, since it is about to be removed.
+        """
         kept = self._journal
         self._journal = None
         with contextlib.ExitStack() as stack:
@@ -167,6 +176,8 @@ class ProjectState:
             if not kept:
                 return Ending([], [])
             stack.callback(kept.close)
+            if self._application.copy is not None:
+                return Ending([], [])
             with contextlib.suppress(SplitbrainError):  # the parts then say what cannot be reached
                 self.follow_containers()
             parts = [LastRestore(self._name(part), state.finish, state.is_erased) for part, state in self._parts.items()]
@@ -174,6 +185,14 @@ class ProjectState:
             if not ending.losses:
                 kept.remove()
         return ending
+
+    def _create_folder(self) -> Path:
+        """Create the journal's folder. That of a copy goes with the copy, so `heal` never tries to put its data back."""
+        if (copy := self._application.copy) is None:
+            return journal.create_folder(journal.FOLDER, self._project.run_id)
+        folder = Path(copy.file).with_name(journal.FOLDER)
+        folder.mkdir(mode=0o700)
+        return folder
 
     def _open_database(self, target: str, container: str, locate: Callable[[], Server]) -> Store | None:
         service = self._project.application.get_service(container)

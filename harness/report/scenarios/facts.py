@@ -22,6 +22,7 @@ GUIDE = "docs/reference/judging.md"
 # Not --agent-image: somebody else's run folder must not choose the image that runs as root on the user's nodes.
 REPLAY_OPTIONS = frozenset(
     {"--compose", "--label", "--containers", "--context", "--namespace", "--service", "--agent-namespace", "--trial", "--scope", "--shard"}
+    | {"--env-file", "--project-directory", "--profile", "--without"}
 )
 PYTHON_CALL = re.compile(r"splitbrain\.run_scenarios\(\.\.\., trial='([^'\\]*)'\)")
 

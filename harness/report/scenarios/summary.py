@@ -271,9 +271,8 @@ def describe_alerts(results: Results, facts: Facts | None) -> Iterator[Part]:
             "blocked",
             limit_lines([f"{service} tried to connect to {host}:{port}, outside the project" for service, host, port in facts.blocked]),
         )
-        how = "application may really call that, add --allow HOST" if facts.recorded else ""
-        how = how or f"scenarios may really call that, add allow = {hosts} at the top"
-        yield "hint", [f"if the {how}; otherwise put a mock into the project"]
+        how = "--allow HOST" if facts.recorded else f"allow = {hosts} at the top"
+        yield "hint", [f"put a mock into the project; or, if a running project may really call that, add {how}"]
 
 
 def name_warning(finding: Finding) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
@@ -23,7 +24,9 @@ from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.isolation import TABLE_CONNECTIONS
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.run.preparation.database import may_load_application
 from splitbrain.harness.run.preparation.decision import Decision
+from splitbrain.harness.run.preparation.real_effects import NOTHING_SENT, OPTION, ask_about_real_effects, find_original
 from splitbrain.harness.run.preparation.run_commands import format_draft_command, format_run_command
 from splitbrain.harness.run.preparation.selection import UNTOUCHED
 from splitbrain.harness.run.preparation.survey import SystemReport
@@ -41,11 +44,26 @@ def obtain_consent(decision: Decision) -> None:
         facts = decision.facts
         print_notices(f"warning: {facts.project.name_by_service(text, facts.located)}" for text in _list_warnings(decision, system))
     print_notices(describe_derived_settings(decision))
+    _confirm_application_load(decision)
     plan, confirmed = decision.request.plan, decision.request.confirmed
     if system is not None and system.answered:
         confirm_use(plan, confirmed, system.to_survey(), system.writes)
     else:  # the run's process looks for risks
         confirm_use(plan, confirmed)
+
+
+def _confirm_application_load(decision: Decision) -> None:
+    """Raise UsageError if the load goes to a running application, unless the user accepts what that may send. --yes is not enough."""
+    request, plan = decision.request, decision.make_plan()
+    if request.accepts_real_effects or not plan.is_borrowed or plan.urls:
+        return
+    if decision.facts.database is None and not may_load_application(plan):
+        return
+    hint = "" if plan.namespace else f"test a disposable copy, with `{shlex.join(find_original(plan).copy_options)}`"
+    if request.is_series:  # its runs could not ask
+        problem = "many runs on a running application could send real mail or payments"
+        raise UsageError(problem, NOTHING_SENT, hint or f"make single runs: splitbrain run ... {OPTION}")
+    ask_about_real_effects(["the load is thousands of requests, and nothing blocks the mail, payments or calls that they cause"], hint)
 
 
 def describe_derived_settings(decision: Decision) -> Iterator[str]:

@@ -102,6 +102,16 @@ def survey_database(plan: Plan) -> Database | None:
     return Database(report, stated_s, hazards)
 
 
+def may_load_application(plan: Plan) -> bool:
+    """Return whether the plan's system file or client program may send its requests to an application, and not to a data store."""
+    if not may_be_application(plan.target) or _describes_own_cluster(target := make_target(plan)):
+        return False
+    try:
+        return bool(plan.namespace) or _map_project(plan, target).is_application()
+    except SplitbrainError:
+        return False  # the run will hit the same error
+
+
 def _may_hit_application(plan: Plan, project: ApplicationMap) -> bool:
     """Return whether the schedule names a node of the application. No other fault selects one."""
     if not plan.schedule:

@@ -15,6 +15,7 @@ class Request(msgspec.Struct, frozen=True):
     is_stored      the plan comes from a file, so it is complete
     is_series      it is for the many runs of `search` or `shrink`
     confirmed      the user has given --yes
+    accepts_real_effects  the user has given --yes-outside
     other_options  the words to append to each suggested command
     is_assessment  it is for the runs on one service of an assessment
     jobs           how many rows of an assessment to play at once; None lets the load decide
@@ -28,6 +29,7 @@ class Request(msgspec.Struct, frozen=True):
     other_options: tuple[str, ...] = ()
     is_assessment: bool = False
     jobs: int | None = None
+    accepts_real_effects: bool = False
 
     def leaves_open(self, option: str) -> bool:
         """Return whether Splitbrain may choose this option's value."""

@@ -114,7 +114,7 @@ def test_each_option_of_run_is_on_the_page_of_a_mode(read_help):
         assert set(re.findall(r"--\w[\w-]*", " ".join(mode.examples))) <= shown[name]
     for option, modes in {"--restore": {"recording"}, "--nodes": {"start", "ssh"}, "--context": {"pods", "scenarios"}}.items():
         assert {mode for mode in MODES if option in shown[mode]} == modes
-    assert {mode for mode in MODES if "--yes" in shown[mode]} == {"recording", "containers", "pods", "url"}
+    assert {mode for mode in MODES if "--yes" in shown[mode]} == {"recording", "scenarios", "containers", "pods", "url"}
     assert read_help("run", "URL") == read_help("run", "url")
 
 

@@ -46,7 +46,7 @@ def hold(monkeypatch, protected=(), stopped=(), failing=""):
         yield
         note(f"start {name}")
 
-    application = create_autospec(ContainerApplication, instance=True)
+    application = create_autospec(ContainerApplication, instance=True, copy=None)
     application.containers = dict.fromkeys(names, SimpleNamespace(on_restart=()))
     application.get_service, application.list_proxies = str, lambda: {"nginx"}
     application.is_running, application.wait_until_listening = lambda name: name not in stopped, lambda _: []
@@ -84,7 +84,7 @@ def test_a_container_that_fails_stops_neither_the_restore_nor_the_others(monkeyp
 )
 def test_the_copy_is_deleted_only_if_the_data_is_back_after_the_restart(restores, is_kept):
     part = MagicMock(**{"finish.side_effect": restores, "is_erased.return_value": len(restores) == 2})
-    state = MagicMock(_parts={"db": part}, _halt=MagicMock(problems=[]))
+    state = MagicMock(_parts={"db": part}, _halt=MagicMock(problems=[]), _application=MagicMock(copy=None))
     copy = state._journal
     ending = project.ProjectState.close(state)
     assert (bool(ending.losses), not copy.remove.called, part.finish.call_count) == (is_kept, is_kept, len(restores))

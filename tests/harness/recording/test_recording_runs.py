@@ -8,22 +8,30 @@ import signal
 import time
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, MagicMock
 
+import msgspec
 import pytest
 
 import splitbrain
+from splitbrain.harness.cli.commands import recording_command
 from splitbrain.harness.cli.main import main
+from splitbrain.harness.clusters.docker.copies.networks import Namesake
+from splitbrain.harness.clusters.docker.copies.original import OriginalSurvey
 from splitbrain.harness.core.errors import LostError, SetupError, UsageError
-from splitbrain.harness.recording import runs
+from splitbrain.harness.core.protocols.copies import Copy, PublishedPort
+from splitbrain.harness.recording import on_copy, runs
 from splitbrain.harness.recording.recorded import Recording
 from splitbrain.harness.recording.state.last_restore import Ending, restore_parts
+from splitbrain.harness.run.preparation.real_effects import Original
 from splitbrain.harness.scenarios import runs as scenario_runs
 from splitbrain.harness.scenarios.observer import call_in_thread
 from splitbrain.harness.scenarios.stores.discovery import Opened
 from splitbrain.harness.testing import calls
 
-RUN = ["run", "--compose", "shop", "--no-html"]
+RUNNING = ("--compose", "shop", "--yes-outside")
+COPY_COMMAND = "`docker stop shop-api-1 && splitbrain run --compose shop.yaml -- COMMAND`"
+TAKEN_PORT = 81
 
 
 def note(event):
@@ -47,6 +55,9 @@ class State:
     def describe_limits(self):
         return ["db requires TLS"]
 
+    def list_lasting(self):
+        return []
+
     def block_writes(self, store, seconds):
         pass
 
@@ -64,7 +75,10 @@ def script(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("GITHUB_ACTIONS", raising=False)
 
-    async def call(*_, **__):
+    async def call(do="", **fields):
+        if do == "publish":
+            note(f"{fields['host_port']}>{fields['service']}:{fields['port']}")
+            return {"problem": "Address already in use"} if fields["host_port"] == TAKEN_PORT else {}
         return {"blocked": []}
 
     @contextlib.asynccontextmanager
@@ -76,8 +90,9 @@ def script(tmp_path, monkeypatch):
     monkeypatch.setattr(scenario_runs, "STORE_INTERVAL_S", 0.01)
     monkeypatch.setattr(scenario_runs, "load_cluster_class", lambda _: None)
     monkeypatch.setattr(runs, "ProjectState", State)
+    monkeypatch.setattr(runs, "find_original", lambda _: Original(["shop-api-1"], ["--compose", "shop.yaml"]))
 
-    def run(*words, during=call):
+    def run(*words, during=call, where=RUNNING):
         async def record(_application, _state, _tracker, command, _say):
             note(json.dumps(command).replace(" ", ""))
             await during()
@@ -85,7 +100,7 @@ def script(tmp_path, monkeypatch):
 
         monkeypatch.setattr(runs, "record", record)
         Path("events").write_text("")
-        return main([*RUN, *words]), Path("events").read_text().split()
+        return main(["run", *where, "--no-html", *words]), Path("events").read_text().split()
 
     return run
 
@@ -101,10 +116,61 @@ def test_nothing_is_saved_or_recorded_without_consent(script, capfd):
     assert script("--", "true") == (254, ["close"])
     assert "the PostgreSQL database shop in db" in (said := capfd.readouterr().err) and "add --yes" in said
     assert said.index("No complete copy is possible") < said.index("db requires TLS") < said.index("add --yes")
-    assert script("--yes", "--allow", "pay.example", "--", "true") == (254, ["close"])
-    assert "add --yes-outside" in capfd.readouterr().err
-    assert script("--yes-outside", "--allow", "pay.example", "--", "true") == (254, ["close"])
-    assert script("--yes", "--yes-outside", "--allow", "pay.example", "--", "true")[1][0] == "begin"
+    assert script("--yes", "--allow", "pay.example", "--", "true")[1][0] == "begin"
+
+
+@pytest.mark.parametrize("options", [(), ("--allow", "pay.example")])
+def test_yes_is_no_consent_to_what_a_running_project_may_send(script, capfd, options):
+    assert script("--yes", *options, "--", "true", "hunter2", where=["--compose", "shop"]) == (254, [])
+    said = capfd.readouterr().err
+    assert COPY_COMMAND in said and "add --yes-outside" in said and "hunter2" not in said
+    assert ("pay.example" in said) == bool(options)
+
+
+def test_a_running_project_with_data_that_is_not_restored_is_refused_despite_all_consent(script, capfd, monkeypatch):
+    monkeypatch.setattr(State, "list_lasting", lambda _: ["what rabbitmq holds is not restored"])
+    assert script("--yes", "--", "true") == (254, ["close"])
+    assert "rabbitmq" in (said := capfd.readouterr().err) and COPY_COMMAND in said
+
+
+@pytest.fixture
+def copy(script, monkeypatch):
+    """Script a copy of shop.yaml. Return its original's published ports, and the names of the containers that run."""
+    Path("shop.yaml").write_text("services: {}")
+    world = SimpleNamespace(ports=[PublishedPort(80, "api", 8000), PublishedPort(53, "dns", 53, "udp")], running=["other-api-1"])
+
+    @contextlib.contextmanager
+    def provide_copy(plan, is_application):
+        note("started")
+        yield msgspec.structs.replace(plan, copy=Copy("1", "sb-1", "compose.json", original_ports=tuple(world.ports)))
+        note("removed")
+
+    engine = MagicMock()
+    engine.api.containers = lambda: [{"Names": [f"/{name}"]} for name in world.running]
+    monkeypatch.setattr(on_copy, "Engine", lambda: engine)
+    monkeypatch.setattr(on_copy, "Compose", MagicMock())
+    monkeypatch.setattr(on_copy, "resolve_model", MagicMock())
+    monkeypatch.setattr(on_copy, "survey_original", lambda *_: OriginalSurvey([Namesake("shop", "api", "1", "shop-api-1", {})]))
+    monkeypatch.setattr(recording_command, "provide_copy", provide_copy)
+    monkeypatch.setattr(State, "list_lasting", lambda _: ["what rabbitmq holds is not restored"])
+    return world
+
+
+def test_a_copy_takes_over_the_published_ports_and_needs_no_consent(script, copy):
+    assert script("--", "true", where=["shop.yaml"]) == (2, ["started", "80>api:8000", "begin", '["true"]', "close", "removed"])
+
+
+def test_no_request_is_recorded_for_a_copy_while_it_could_reach_something_else(script, copy, capfd):
+    copy.ports.append(PublishedPort(TAKEN_PORT, "admin", 8000))
+    code, events = script("--", "true", where=["shop.yaml"])
+    assert code == 254 and "begin" not in events and f"port {TAKEN_PORT} of admin" in capfd.readouterr().err
+    copy.running.append("shop-api-1")
+    assert script("--", "true", where=["shop.yaml"]) == (254, [])
+    assert "`docker stop shop-api-1`" in capfd.readouterr().err
+
+
+def test_no_host_can_be_allowed_for_a_copy(script, copy):
+    assert script("--allow", "pay.example", "--record", where=["shop.yaml"]) == (254, [])
 
 
 def interrupt(number):

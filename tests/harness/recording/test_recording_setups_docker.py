@@ -47,7 +47,21 @@ def record(folder, environment, options=(), **settings):
         address = run_docker("inspect", "-f", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", container)
         wait = "until : < /dev/tcp/127.0.0.1/8000; do sleep 0.1; done 2> /dev/null"
         before = run_docker("exec", container, "bash", "-c", f'{wait}; python3 -c "{DUMP}"')
-        words = ["run", "--compose", project, "--yes", "--store", folder / "store", *options, "--", "sh", "-c", USE, address]
+        words = [
+            "run",
+            "--compose",
+            project,
+            "--yes",
+            "--yes-outside",
+            "--store",
+            folder / "store",
+            *options,
+            "--",
+            "sh",
+            "-c",
+            USE,
+            address,
+        ]
         done = subprocess.run([sys.executable, "-P", "-m", "splitbrain", *words], capture_output=True, text=True, timeout=300)
         print(said := done.stderr + done.stdout)
         assert run_docker("exec", container, "python3", "-c", DUMP) == before

@@ -82,7 +82,7 @@ def join_reasons(out):
 
 
 def run_file(capsys):
-    return run_cli(capsys, "run", "market.toml", "--compose", "market", "--junit", "junit.xml")
+    return run_cli(capsys, "run", "market.toml", "--compose", "market", "--yes-outside", "--junit", "junit.xml")
 
 
 def test_run_that_ends_is_valid_but_was_not_while_it_went_on(script, capsys):

@@ -207,7 +207,7 @@ def shop(monkeypatch):
     parts = {name: create_autospec(Restorable, instance=True) for name in ("db", "cache")}
     for part in parts.values():
         part.finish.return_value, part.is_erased.return_value, part.explain_unrestorable.return_value = [], False, ""
-    application = create_autospec(ContainerApplication, instance=True)
+    application = create_autospec(ContainerApplication, instance=True, copy=None)
     application.notes, application.get_service = [], str
     owner = MagicMock(application=application, run_id="a1", ids={"db": "id-1"}, mounts={}, compose_projects=("shop",))
     owner.list_named_sources.return_value = ()

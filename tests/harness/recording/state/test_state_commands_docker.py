@@ -27,7 +27,8 @@ def wallet(request, tmp_path_factory):
 
 
 def record(wallet, script):
-    done = wallet.run(*SPLITBRAIN, "run", "--compose", wallet.name, "--yes", "--no-html", "--time-limit", "2", "--", "sh", "-c", script)
+    options = ["--compose", wallet.name, "--yes", "--yes-outside", "--no-html", "--time-limit", "2"]
+    done = wallet.run(*SPLITBRAIN, "run", *options, "--", "sh", "-c", script)
     print(done.stderr, done.stdout)
     return done
 

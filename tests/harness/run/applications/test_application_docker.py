@@ -77,7 +77,9 @@ def test_broken_application_is_invalid_and_heal_removes_its_data_later(tmp_path)
     try:
         compose("up", "-d")
         assert "(primary)" in run_splitbrain(tmp_path, "look", "api.toml", "--compose", project).stderr
-        assert run_splitbrain(tmp_path, "run", "api.toml", "--compose", project, *DRILL, "--max-outage", "8s").returncode == 1
+        assert (
+            run_splitbrain(tmp_path, "run", "api.toml", "--compose", project, "--yes-outside", *DRILL, "--max-outage", "8s").returncode == 1
+        )
         results = read_results(tmp_path)
         assert "not-recovered" in results["broken"]
         assert results["availability"][-1]["database"].get("ended", True)

@@ -71,7 +71,7 @@ def start_project(file):
 def run_drill(folder, project, steps, fault, *options):
     (folder / "api.toml").write_text(SYSTEM_FILE + steps)
     (folder / "drill.toml").write_text(f'[[line]]\nat = "2s"\nfault = "{fault}"\ntarget = "db"\nfor = "1s"\n')
-    drill = ["--schedule", "drill.toml", "--time-limit", "5", "--healthy", "2", "--rate", "20", "--yes", "--no-html"]
+    drill = ["--schedule", "drill.toml", "--time-limit", "5", "--healthy", "2", "--rate", "20", "--yes", "--yes-outside", "--no-html"]
     run_splitbrain(folder, "run", "api.toml", "--compose", project, *drill, *options)
     return json.loads((folder / "store/latest/results.json").read_text())
 

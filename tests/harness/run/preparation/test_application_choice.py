@@ -11,13 +11,15 @@ from splitbrain.harness.clusters.application_map import ApplicationMap
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.run.planning.setup import set_up
-from splitbrain.harness.run.preparation import database
+from splitbrain.harness.run.preparation import consent, database
+from splitbrain.harness.run.preparation.real_effects import Original
 from splitbrain.harness.run.preparation.startup import await_startup
 from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
 from tests.harness.prepared import prepare
 
+ACCEPTING = {"accepts_real_effects": True}
 STEPS = """
 port = 8000
 write = { http = 'PUT /{key} {value}', ok = 200 }
@@ -42,7 +44,7 @@ PATRONI = [*SERVERS, ETCD, make_container("haproxy", 5432, "haproxy -f /h.cfg", 
 def choose(tmp_path, monkeypatch):
     """Return a function that completes a plan for these containers. `survey` has the fields of the database's report."""
 
-    def complete(containers, options=(), services="api*", extra="", is_new=True, count=1, **survey):
+    def complete(containers, options=(), services="api*", extra="", is_new=True, count=1, asked=ACCEPTING, **survey):
         def inspect(attach, options, target):
             return ProjectReport([SystemReport(target, target, [], **{"answered": True, **survey})] * count, {})
 
@@ -50,9 +52,10 @@ def choose(tmp_path, monkeypatch):
         monkeypatch.setattr(database, "open_project", lambda attach: contextlib.nullcontext(project))
         monkeypatch.setattr(database, "inspect_project", inspect)
         monkeypatch.setattr("splitbrain.harness.run.preparation.facts.inspect_project", lambda *_: ProjectReport([], {}))
+        monkeypatch.setattr(consent, "find_original", lambda _: Original([], ["--compose", "shop.yaml"]))
         (tmp_path / "api.toml").write_text(f'services = ["{services}"]{STEPS}{extra}')
         plan = Plan(str(tmp_path / "api.toml"), cluster="docker", compose="shop", target_options=dict(options))
-        return prepare(plan, is_stored=not is_new, explicit=frozenset({"nemesis"}))
+        return prepare(plan, is_stored=not is_new, explicit=frozenset({"nemesis"}), **asked)
 
     return complete
 
@@ -80,6 +83,36 @@ def choose(tmp_path, monkeypatch):
 def test_faults_go_to_the_database_only_if_the_target_is_an_application(choose, containers, settings, faulted):
     setup = set_up(choose(containers, **settings))
     assert (setup.load_target.name, setup.target.name) == ("api", faulted)
+
+
+@pytest.mark.parametrize(
+    ("containers", "settings"),
+    [
+        ([make_api("haproxy"), *PATRONI], {}),
+        ([make_api("haproxy"), *PATRONI], {"options": {"database": "none"}}),
+        ([make_api("haproxy"), *PATRONI], {"is_new": False}),
+        ([make_api("api2", "cache"), make_api(name="api2"), CACHE], {}),
+        ([make_api()], {}),
+    ],
+)
+@pytest.mark.parametrize("is_series", [False, True])
+def test_yes_is_no_consent_to_what_a_running_application_may_send(choose, containers, settings, is_series):
+    with pytest.raises(UsageError, match="real mail") as refusal:
+        choose(containers, **settings, asked={"confirmed": True, "is_series": is_series})
+    assert "--compose shop.yaml" in refusal.value.way_out
+
+
+@pytest.mark.parametrize(
+    ("containers", "settings"),
+    [
+        ([make_api("etcd"), make_api("etcd", name="api2"), ETCD], {}),
+        ([make_api(), make_api(name="api2")], {}),
+        (PATRONI, {"services": "haproxy"}),
+        ([make_api()], {"extra": "primary = { http = 'GET /leader', ok = 200 }"}),
+    ],
+)
+def test_a_data_store_needs_no_such_consent(choose, containers, settings):
+    assert choose(containers, **settings, asked={}).compose == "shop"
 
 
 def test_schedule_can_aim_at_the_primary_and_the_model_stays_that_of_the_file(choose):
@@ -138,7 +171,7 @@ def test_gate_protects_the_application_if_a_schedule_names_it(choose, tmp_path, 
     plan = choose([make_api("cache", no_restart="it has --rm"), CACHE])
     plan.schedule = str(tmp_path / "drill.toml")
     (tmp_path / "drill.toml").write_text(f'[[line]]\nat = "1s"\nfault = "kill"\ntarget = "{target}"\n')
-    hazards = prepare(plan).admission.hazards
+    hazards = prepare(plan, **ACCEPTING).admission.hazards
     assert bool(hazards.no_restart) == bool(hazards.by_consequence) == is_dangerous
 
 

@@ -263,7 +263,7 @@ def test_the_command_of_look_for_an_application_gets_the_decision_that_it_shows(
     Path("api.toml").write_text(stated + SYSTEM_FILE.replace("2379", "8000"))
     monkeypatch.setattr(load_target_class(str(Path("api.toml").absolute())).__base__, "survey", lambda *_: Survey())
     shown = look(capsys, "api.toml")
-    assert shown["decision"]["failover_s"] == prepare(*shlex.split(shown["command"])[1:]).failover_s == expected_s
+    assert shown["decision"]["failover_s"] == prepare(*shlex.split(shown["command"])[1:], "--yes-outside").failover_s == expected_s
 
 
 def test_look_prints_no_variable_of_a_container(project, capsys):

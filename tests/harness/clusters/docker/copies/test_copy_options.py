@@ -84,7 +84,7 @@ def test_repeated_files_add_up(monkeypatch):
         ("run --compose shop --set-up true", "--set-up"),
         ("run --compose ci.yml --nemesis kil", "kil"),
         ("run --compose ci.yml --label a=b", "--label"),
-        ("run --compose ci.yml --record", "running project"),
+        ("run --compose ci.yml --record --allow pay.example", "--allow"),
     ],
 )
 def test_mistakes_are_refused_before_compose_runs(line, named, capsys, monkeypatch):
