@@ -22,6 +22,7 @@ from docker.utils import version_gte
 
 from splitbrain.harness.clusters.docker.engine import LABEL, ROLE, Engine, is_owner_alive
 from splitbrain.harness.clusters.docker.images import AGENT, helper_tag
+from splitbrain.harness.clusters.docker.rootless import enter_engine_network
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 
 CAPABILITIES = (
@@ -73,6 +74,8 @@ def create_helper(engine: Engine, name: str, command: Sequence[str] | None, labe
     settings["cap_add"] = [*CAPABILITIES, *settings.get("cap_add", ())]
     host = api.create_host_config(cap_drop=["ALL"], **settings)
     image, argv = extra.pop("image", helper_tag()), list(command) if command else None
+    if argv and engine.is_rootless:
+        argv = enter_engine_network(argv)
     try:
         created = api.create_container(image, argv, name=name, labels=dict(labels), stdin_open=True, host_config=host, **extra)
     except (requests.Timeout, KeyboardInterrupt):  # the Engine may have created it all the same

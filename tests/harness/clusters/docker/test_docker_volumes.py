@@ -17,7 +17,7 @@ class RecordingEngine:
     """A fake Engine with one run's volumes and some helper images. `says` is what the helper prints."""
 
     api_version = "1.41"
-    remaps_users = has_cpu_shares = False
+    remaps_users = has_cpu_shares = is_rootless = False
 
     def __init__(self, images, says):
         self.images_here, self.says, self.api = images, says, self

@@ -17,7 +17,7 @@ from splitbrain.harness.clusters.docker.engine import STARTED, run_labels
 class SlowEngine:
     """A fake Engine with containers by name. The first removals raise `failures`."""
 
-    api_version, remaps_users, has_cpu_shares = "1.41", False, False
+    api_version, remaps_users, has_cpu_shares, is_rootless = "1.41", False, False, False
 
     def __init__(self, *failures, **there):
         self.api, self.failures, self.there = self, list(failures), there
