@@ -8,7 +8,7 @@ inputs:
   arguments:
     description: >-
       The arguments of `splitbrain run`, such as `compose.yaml --env-file ci.env` to assess a disposable copy of that file, or
-      `--compose shop --yes -- pytest tests/e2e` to record and test those tests' requests on a running project.
+      `compose.yaml -- pytest tests/e2e` to record and test those tests' requests on such a copy.
       Quotes group words as in a shell, but nothing is expanded. Pass passwords in the step's `env`.
     required: true
   extras:

@@ -20,6 +20,9 @@ services:
     command: [loyalty, consumer]
     environment: *environment
     depends_on: [mariadb, rabbitmq]
+    healthcheck:  # tells a copy that this is a worker, and not a job whose end it must wait for
+      test: [CMD, "true"]
+      interval: 5s
 
   mariadb:
     build: mariadb

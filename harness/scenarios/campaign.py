@@ -100,7 +100,8 @@ class Campaign:
         """Bring the log's coverage and blocked connections up to date. A blocked one may excuse a rule that fails without any fault."""
         self._log.coverage = self._sweep.measure_coverage(ENDED_FIRST)
         with contextlib.suppress(SplitbrainError):
-            self._log.blocked = [(service, host, port) for service, host, port in (await self._application.call("report"))["blocked"]]
+            report = await self._application.call("report", is_copy=self._log.on_copy)
+            self._log.blocked = [(service, host, port) for service, host, port in report["blocked"]]
 
     async def _try_to_learn(self, scenario: Scenario, opened: Opened) -> SplitbrainError | None:
         """Learn a scenario and try its likeliest races, or return why it does not work."""

@@ -43,7 +43,7 @@ from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import load_cluster_class
 from splitbrain.harness.store.runs import create_run_folder, mark_latest, report_write_errors
-from splitbrain.harness.store.trials import INTERRUPTED, UNFINISHED, TrialLog, read_trials, write_trials
+from splitbrain.harness.store.trials import INTERRUPTED, UNFINISHED, TrialLog, format_destination, read_trials, write_trials
 
 STORE_INTERVAL_S = 1.0
 MAX_STORING_SHARE = 0.03  # of the time; a long log is stored less often
@@ -216,5 +216,5 @@ def _add_blocked(error: SplitbrainError, log: TrialLog) -> SplitbrainError:
     hint = f'if it may really be called, add allow = ["{host}"] at the top; otherwise put a mock of it into the project'
     if log.on_copy:
         hint = "put a mock of it into the project, since a copy reaches no outside host"
-    blocked = f"A connection from {service} to {host}:{port}, outside the project, was blocked"
+    blocked = f"A connection from {service} to {format_destination(host, port)}, outside the project, was blocked"
     return type(error)(error.seen, ". ".join(filter(None, [error.left, blocked])), hint)

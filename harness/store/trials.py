@@ -329,7 +329,7 @@ class TrialLog(msgspec.Struct):
     source     the scenario file as it was given, or "" for scenarios from Python
     attach     the options that select the project, such as ["--compose", "market"]
     services   service -> how many containers it has
-    blocked    connections to the outside that were blocked, as (service, host, port)
+    blocked    connections to the outside that were blocked, as (service, host, port); the port is 0 if the lookup was blocked
     only       the one trial or scenario that was asked for
     cut_short  why the run ended early
     background  what changed while no request was sent
@@ -364,6 +364,11 @@ class TrialLog(msgspec.Struct):
     uses: list[TableUse] = []
     data: list[str] = []
     on_copy: bool = False
+
+
+def format_destination(host: str, port: int) -> str:
+    """Return where a blocked connection was to go."""
+    return f"{host}:{port}" if port else host
 
 
 def normalize_table(table: str) -> str:

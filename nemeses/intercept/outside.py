@@ -23,6 +23,8 @@ class Outside:
         self._patterns = [each.lower() for each in allow if each not in self.allowed]
         self.names: dict[str, str] = {}  # address -> the name that it was last looked up by
         self.attempts: set[tuple[str, str, int]] = set()
+        self._resolved: set[str] = set()
+        self._failures: set[tuple[str, str]] = set()  # source address and name
         self.verdict = "" if "*" in allow else "drop" if self._patterns else "reject"
 
     def resolve(self) -> None:
@@ -45,9 +47,31 @@ class Outside:
         addresses = set(addresses)
         if len(self.names) < MAX_NAMES:
             self.names |= dict.fromkeys(addresses, name)
+        if addresses and len(self._resolved) < MAX_NAMES:
+            self._resolved.add(name)
         new = addresses - self.allowed if any(fnmatchcase(name, pattern) for pattern in self._patterns) else set()
         self.allowed |= new
         return new
+
+    def note_failure(self, source: str, name: str) -> None:
+        """Remember that a lookup has failed."""
+        if len(self._failures) < MAX_NAMES:
+            self._failures.add((source, name))
+
+    def list_unresolved(self) -> list[tuple[str, str, int]]:
+        """Return (source address, host, 0) for the outside names that did not resolve, which is how a copy blocks them.
+
+        A name without a dot, or one that has resolved at another time, is that of a container that was down. After a failure, a resolver
+        also tries the name with each of its search domains.
+        """
+        asked = self._resolved | {name for _, name in self._failures}
+
+        def is_outside(name: str) -> bool:
+            labels = name.split(".")
+            beginnings = (".".join(labels[:length]) for length in range(1, len(labels)))
+            return len(labels) > 1 and name not in self._resolved and asked.isdisjoint(beginnings)
+
+        return sorted((source, name, 0) for source, name in self._failures if is_outside(name))
 
     def list_blocked(self) -> list[tuple[str, str, int]]:
         """Return (source address, host, port) for the blocked connections, without the first SYNs to hosts that were then allowed."""

@@ -13,7 +13,7 @@ from typing import Any
 
 from ..agent.errors import Refused
 from ..agent.json_lines import serve_commands
-from .dns import parse_answer
+from .dns import parse_answer, parse_failure
 from .entrance.visits import Entrance
 from .firewall import Table
 from .member import Member
@@ -180,11 +180,12 @@ class Relay:
         """Return the routes on which a login failed without TLS."""
         return {"routes": sorted(self._traffic.tls_offers.given_back)}
 
-    async def do_report(self) -> Answer:
-        """Return the blocked connections as (service, host, port)."""
+    async def do_report(self, is_copy: bool = False) -> Answer:
+        """Return the blocked connections as (service, host, port). In a copy, a name that did not resolve is one, with the port 0."""
         for table in self._list_tables():
             self._outside.attempts |= table.read_attempts()
-        blocked = {(self._find_caller(source)[1], host, port) for source, host, port in self._outside.list_blocked()}
+        attempts = [*self._outside.list_blocked(), *(self._outside.list_unresolved() if is_copy else ())]
+        blocked = {(self._find_caller(source)[1], host, port) for source, host, port in attempts}
         return {"blocked": sorted(blocked)}
 
     async def close(self) -> None:
@@ -226,7 +227,10 @@ class Relay:
 
     def _read_dns(self, member: Member) -> None:
         with contextlib.suppress(OSError):
-            self._allow(self._outside.note_lookup(*parse_answer(member.udp_copies.recv(1 << 16))))
+            packet = member.udp_copies.recv(1 << 16)
+            self._allow(self._outside.note_lookup(*parse_answer(packet)))
+            if (name := parse_failure(packet)) and member.addresses:
+                self._outside.note_failure(member.addresses[0], name)
 
     def _list_tables(self) -> list[Table]:
         return [*filter(None, [self._host]), *(member.table for member in self._members.values())]

@@ -8,7 +8,7 @@ import struct
 import pytest
 
 from splitbrain.nemeses.intercept.connection import Connection
-from splitbrain.nemeses.intercept.dns import parse_answer
+from splitbrain.nemeses.intercept.dns import parse_answer, parse_failure
 from splitbrain.nemeses.intercept.outside import Outside
 from splitbrain.nemeses.intercept.ports import list_listening_ports, open_diagnostics
 from splitbrain.nemeses.intercept.protocols import create_parser
@@ -153,6 +153,19 @@ def build_dns_answer(name, address):
     return (
         b"\x45" + bytes(19) + struct.pack("!HHHH", 53, 9999, 0, 0) + struct.pack("!6H", 1, 0x8180, 1, 2, 0, 0) + question + alias + record
     )
+
+
+def build_dns_failure(name):
+    return build_dns_answer(name, [0, 0, 0, 0]).replace(struct.pack("!3H", 0x8180, 1, 2), struct.pack("!3H", 0x8183, 1, 0))
+
+
+def test_only_outside_names_that_did_not_resolve_are_listed():
+    outside, resolved = Outside([]), build_dns_answer("mock.shop.test", [192, 0, 2, 1])
+    outside.note_lookup(*parse_answer(resolved))
+    for name in ("SMTP.provider.test", "smtp.provider.test.corp.test", "db", "db.corp.test", "mock.shop.test"):
+        outside.note_failure("s", parse_failure(build_dns_failure(name)))
+    assert outside.list_unresolved() == [("s", "smtp.provider.test", 0)]
+    assert not parse_failure(resolved) and not any(parse_failure(build_dns_failure("a.test")[:length]) for length in range(50))
 
 
 def test_hosts_are_allowed_and_listed_by_name():

@@ -26,7 +26,7 @@ from splitbrain.harness.check.scenarios.replayed import SERVER_ERROR, remove_sym
 from splitbrain.harness.check.scenarios.scope import list_options
 from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.store.trials import AT_ONCE, Injection, TrialLog, describe_unrestored
+from splitbrain.harness.store.trials import AT_ONCE, Injection, TrialLog, describe_unrestored, format_destination
 
 CHECKER = "scenarios"
 BROKEN_RULE = "broken-rule"
@@ -90,7 +90,9 @@ def check_trials(log: TrialLog, path: str) -> Results:
         results.notes += [doubt.text() for doubt in doubts]
     results.notes += recorded.list_notes(log, findings) if log.recorded else list_notes(log, findings, has_violations=bool(violations))
     results.warnings = [_describe_warning(finding) for finding in warnings]
-    results.warnings += [f"a connection from {service} to {host}:{port} was blocked" for service, host, port in log.blocked]
+    results.warnings += [
+        f"a connection from {service} to {format_destination(host, port)} was blocked" for service, host, port in log.blocked
+    ]
     results.checkers = {CHECKER: {"valid": results.valid, "counts": results.counts, "facts": _collect_facts(log, warnings)}}
     return results
 
@@ -332,7 +334,7 @@ def _doubt_failure_without_fault(finding: Finding, log: TrialLog) -> Reason | No
         service, host, port = log.blocked[0]
         return Reason(
             "fails-without-fault",
-            f"{rule}, perhaps because a connection from {service} to {host}:{port} was blocked",
+            f"{rule}, perhaps because a connection from {service} to {format_destination(host, port)} was blocked",
             hint="put a mock of it into the project" if log.on_copy else f'allow = ["{host}"] permits it',
         )
     if all(len(each.steps) < len(finding.scenario.steps) for each in finding.trials):

@@ -17,7 +17,7 @@ from splitbrain.harness.report.outline import COVERAGE_LABEL, MAX_LISTED, Part, 
 from splitbrain.harness.report.scenarios.facts import PATTERNS, Facts, Finding, sanitize_command
 from splitbrain.harness.report.summary import describe_early_end
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.store.trials import ALL_OR_NOTHING, SERIAL, TrialRecord
+from splitbrain.harness.store.trials import ALL_OR_NOTHING, SERIAL, TrialRecord, format_destination
 
 MAX_SHOWN_EFFECTS = 3
 MAX_VALUE_CHARS = 400
@@ -267,10 +267,8 @@ def describe_alerts(results: Results, facts: Facts | None) -> Iterator[Part]:
         yield "warning", results.warnings
     elif facts.blocked:
         hosts = json.dumps(list(dict.fromkeys(host for _, host, _ in facts.blocked))[:MAX_LISTED])
-        yield (
-            "blocked",
-            limit_lines([f"{service} tried to connect to {host}:{port}, outside the project" for service, host, port in facts.blocked]),
-        )
+        attempts = [f"{service} tried to connect to {format_destination(host, port)}" for service, host, port in facts.blocked]
+        yield "blocked", limit_lines([f"{attempt}, outside the project" for attempt in attempts])
         how = "--allow HOST" if facts.recorded else f"allow = {hosts} at the top"
         yield "hint", [f"put a mock into the project; or, if a running project may really call that, add {how}"]
 

@@ -21,13 +21,15 @@ pytestmark = [
     pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker"),
     needs_programs("curl"),
 ]
-SERVE = """import http.server, redis
+SERVE = """import contextlib, http.server, socket, redis
 store = redis.Redis('redis')
 
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         store.set('balance', int(store.get('balance') or 0) + 1)
         store.rpush('outbox', 'a mail for tomorrow')
+        with contextlib.suppress(OSError):
+            socket.gethostbyname('smtp.provider.test')
         with open('/uploads/receipts', 'a') as file:
             file.write('paid')
         self.wfile.write(b'HTTP/1.0 200 OK\\r\\nContent-Length: 0\\r\\n\\r\\n')
@@ -60,8 +62,9 @@ def test_a_recording_reaches_only_the_copy_at_the_usual_address(shop):
         assert code == 254 and "docker stop " in output
     run_docker("stop", *list_containers(shop.name))
     assert run_command("run", "compose.yaml", *tests)[0] == 1
-    [anomaly] = json.loads(Path("store/latest/results.json").read_text())["anomalies"]
-    assert "balance" in anomaly["witness"]["names"][0]
+    results = json.loads(Path("store/latest/results.json").read_text())
+    assert "balance" in results["anomalies"][0]["witness"]["names"][0]
+    assert results["checkers"]["scenarios"]["facts"]["blocked"] == [["web", "smtp.provider.test", 0]]
 
 
 def test_a_step_in_python_cannot_reach_the_original(shop):
