@@ -215,10 +215,12 @@ def prepare(
 def client_check(
     program: Annotated[str, typer.Argument(help="Your client program.")],
     address: Annotated[str, typer.Argument(help="Address of a running node: HOST:PORT.")],
+    yes: Yes = False,
 ) -> int:
     """Verify that your client program follows the protocol.
 
     Sends test requests through a program written for `splitbrain run --client` to a running node, and checks each reply.
+    The data that they write stays, so it asks first.
 
     Exit codes: 0 if every check passes.
 
@@ -227,4 +229,4 @@ def client_check(
     """
     from splitbrain.harness.cli.commands.client_check_command import client_check_command
 
-    return client_check_command(program, address)
+    return client_check_command(program, address, yes)

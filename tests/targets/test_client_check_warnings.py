@@ -1,8 +1,12 @@
 """`client-check` warns of what it could not check, and of what only some loads need."""
 
+from unittest.mock import AsyncMock
+
 import pytest
 
+from splitbrain.harness.cli.commands import client_check_command
 from splitbrain.harness.cli.commands.client_check_command import _run_contract
+from splitbrain.harness.cli.main import main
 from tests.targets.programs import write_program
 
 # A log in the program's memory. Like a client that follows advertised addresses, it never connects to the one that it is given.
@@ -20,3 +24,12 @@ async def test_subscribe_is_optional_and_a_skipped_check_is_a_warning(tmp_path, 
     assert await _run_contract(program, f"127.0.0.1:{unused_tcp_port}") == exit_code
     lines = capsys.readouterr().out.splitlines()
     assert [line.split()[0] for line in lines if "Log.subscribe(" in line or "response is lost" in line] == [label, "warn"]
+
+
+@pytest.mark.parametrize(("is_agreed", "confirmed", "is_run"), [(False, False, False), (True, False, True), (False, True, True)])
+def test_nothing_is_written_without_consent(monkeypatch, is_agreed, confirmed, is_run):
+    contract = AsyncMock(return_value=0)
+    monkeypatch.setattr(client_check_command, "_run_contract", contract)
+    monkeypatch.setattr(client_check_command, "is_agreed", lambda question: is_agreed)
+    assert main(["client-check", "client", "127.0.0.1:1", *["--yes"] * confirmed]) == (0 if is_run else 254)
+    assert contract.called == is_run

@@ -179,12 +179,12 @@ def test_example_clients_pass_client_check(redis, tmp_path, file, needs, capsys)
         path = tmp_path / "client"
         subprocess.run(["go", "build", "-o", path, CLIENTS / file], check=True)
     start = time.monotonic()
-    assert guarded(["client-check", str(path), f"127.0.0.1:{redis}"]) == 0, capsys.readouterr().out
+    assert guarded(["client-check", "--yes", str(path), f"127.0.0.1:{redis}"]) == 0, capsys.readouterr().out
     assert capsys.readouterr().out.count("ok     ") >= 6 and time.monotonic() - start < 60
 
 
 def test_client_check_reports_each_violation(redis, tmp_path, capsys):
-    assert guarded(["client-check", write_program(tmp_path), f"127.0.0.1:{redis}"]) == 1
+    assert guarded(["client-check", "--yes", write_program(tmp_path), f"127.0.0.1:{redis}"]) == 1
     out = capsys.readouterr().out
     assert "WRONG  `open` returns fail if nothing is listening: it answered ok" in out and "answered None, not [5]" in out
 
@@ -207,7 +207,7 @@ for line in sys.stdin:
 
 def test_client_check_catches_lost_answer_reported_as_failure(redis, tmp_path, capsys):
     path = write_program(tmp_path, text=FALSE_FAILURE_CLIENT.format(python=sys.executable))
-    assert guarded(["client-check", path, f"127.0.0.1:{redis}"]) == 1
+    assert guarded(["client-check", "--yes", path, f"127.0.0.1:{redis}"]) == 1
     out = capsys.readouterr().out
     assert "ok     `open` returns fail if nothing is listening" in out
     assert "WRONG  a write whose response is lost returns info: it answered fail: closed" in out

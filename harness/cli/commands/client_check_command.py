@@ -8,18 +8,22 @@ from __future__ import annotations
 import asyncio
 import os
 
+from splitbrain.harness.clusters.admission import CONSENT_HINT, NOTHING_WRITTEN, is_agreed, print_notices
 from splitbrain.harness.clusters.client_site import site_at_addresses
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.util.formatting import format_count
 
 
-def client_check_command(program: str, address: str) -> int:
-    """Run the contract's steps, print the outcome of each, and return the exit code."""
+def client_check_command(program: str, address: str, confirmed: bool) -> int:
+    """Ask for consent, run the contract's steps, print the outcome of each, and return the exit code."""
     host, _, port = address.rpartition(":")
     if not host or not port.isdigit():
         raise UsageError(f"{address!r} is not a valid node address", way_out="use HOST:PORT, such as 127.0.0.1:6379")
     site_at_addresses([address], {})  # called only to validate the address
+    print_notices([f"this check writes to {address} through your program, and leaves data whose names begin with splitbrain-check-"])
+    if not confirmed and not is_agreed(f"{address} may be a production system. Continue?"):
+        raise UsageError(f"{address} may be a production system, and this was not confirmed", NOTHING_WRITTEN, CONSENT_HINT)
     return asyncio.run(_run_contract(os.path.abspath(program), address))
 
 
