@@ -105,7 +105,7 @@ def _resolve_path(path: Path, format: str) -> tuple[Path, bytes]:
     try:
         if path.is_dir():
             folder_listing = "\n".join(sorted(entry.name for entry in path.iterdir())).encode()
-            history_file = _find_history_file(path)
+            history_file = find_history_file(path)
             if format in FOLDER_FORMATS or (format == "auto" and history_file is None and detect_format(folder_listing, folder=True)):
                 return path, folder_listing
             if history_file is None:
@@ -142,7 +142,7 @@ def _get_size(path: Path) -> int:
         raise _make_read_error(path, error) from error
 
 
-def _find_history_file(folder: Path) -> Path | None:
+def find_history_file(folder: Path) -> Path | None:
     """Return the history file in a run's folder: ours, or else the first of a Jepsen run's files that is not empty."""
     files = [folder / name for name in ("history.jsonl", *JEPSEN_FILES)]
     return next((file for file in files if file.is_file() and file.stat().st_size), files[0] if files[0].is_file() else None)

@@ -7,6 +7,7 @@ order within sessions is known. Such a history is rejected, since it would gain 
 from __future__ import annotations
 
 import contextlib
+import os
 from collections.abc import Callable, Iterable
 from itertools import islice
 from pathlib import Path
@@ -35,9 +36,8 @@ def write_history(history: History, path: Path, format: str = "") -> str:
     if format_name not in WRITERS:
         message = f"{format_name!r} is not an output format" if format_name else f"the extension of {path} does not select a format"
         raise HistoryError(message, way_out="use .jsonl, .edn or .json, or --to jsonl | edn | json")
-    temporary = path.with_name(path.name + ".part")  # written atomically, since `path` may be the input file
+    temporary = path.with_name(f".{path.name}.{os.urandom(4).hex()}")
     try:
-        temporary.unlink(missing_ok=True)  # never write through an existing symlink
         with temporary.open("xb") as file:
             file.writelines(WRITERS[format_name](history, path))
         temporary.replace(path)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.check.many_files import check_paths
 from splitbrain.harness.cli.options import resolve_history_path, validate_request
+from splitbrain.harness.cli.output_files import JUNIT, check_output_file
 from splitbrain.harness.cli.stored_verdict import format_results, use_stored_verdict
 from splitbrain.harness.core.errors import UsageError, format_error
 from splitbrain.harness.core.undecided import Undecided, describe_undecided
@@ -28,7 +29,7 @@ _EXIT_CODE_ORDER = [0, 2, 1, 254]  # valid, unknown, invalid, error: from best t
 
 def check_command(paths: Sequence[Path], request: CheckRequest, as_json: bool, details: bool = False, junit: Path | None = None) -> int:
     """Check all paths and return the worst exit code. Invalid options are reported once, or once per path with --json."""
-    check_junit_path(junit)
+    check_output_file(junit, JUNIT)
     usage_error = ""
     try:
         validate_request(request)
@@ -94,13 +95,6 @@ def report_to_ci(timed_results: Sequence[tuple[Results, float]], junit: Path | N
 
         with isolate_failure("reporting to GitHub", ""):
             report_to_github([results for results, _ in timed_results])
-
-
-def check_junit_path(junit: Path | None) -> None:
-    """Raise UsageError if the --junit path cannot be created as a file."""
-    if junit is not None and (junit.is_dir() or not junit.absolute().parent.is_dir()):
-        why = "it is a folder" if junit.is_dir() else "its folder does not exist"
-        raise UsageError(f"{junit} cannot be written: {why}", way_out="create the folder, or give another path")
 
 
 def _encode_json_string(text: str) -> bytes:

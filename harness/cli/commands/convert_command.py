@@ -10,6 +10,7 @@ from pathlib import Path
 
 from splitbrain.harness.check.jobs.first_check import convert_soonest
 from splitbrain.harness.cli.options import resolve_history_path
+from splitbrain.harness.cli.output_files import check_history_output
 from splitbrain.harness.cli.stored_verdict import require_history
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.history.history import History
@@ -22,6 +23,7 @@ def convert_command(source: Path, to: Path, format: str, to_format: str) -> int:
     """Convert the history and print the number of operations."""
     source = find_leading_part(resolve_history_path(source))
     require_history(source, "history to convert")
+    check_history_output(to, source)
 
     def convert() -> tuple[History, str]:
         history = read_history(source, format, every_op=True)

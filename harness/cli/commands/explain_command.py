@@ -16,6 +16,7 @@ from splitbrain.harness.check.jobs.case import Case, CheckRequest, read_recorded
 from splitbrain.harness.check.jobs.infer import infer_model
 from splitbrain.harness.check.shrink import shrink
 from splitbrain.harness.cli.options import resolve_history_path, validate_request
+from splitbrain.harness.cli.output_files import GRAPH, HISTORY, check_history_output, check_output_file
 from splitbrain.harness.cli.stored_verdict import choose_history_run, use_stored_verdict
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
@@ -147,10 +148,8 @@ def _validate_output_options(output: OutputOptions) -> None:
         raise UsageError(f"--patience must be 0 or more, not {patience:g}", way_out="give the time limit for --minimize, in seconds")
     if out is not None and not output.minimize:
         raise UsageError("--out requires --minimize", way_out="add --minimize, or remove --out")
-    for file in (out, output.dot):
-        if file is not None and (file.is_dir() or not file.absolute().parent.is_dir()):
-            why = "it is a folder" if file.is_dir() else f"there is no folder {file.parent}"
-            raise UsageError(f"{file} cannot be written: {why}", way_out="create the folder, or give another path")
+    check_output_file(out, HISTORY)
+    check_output_file(output.dot, GRAPH)
 
 
 def _write_cycle_graphs(results: Results, output: OutputOptions, type_: str) -> None:
@@ -208,6 +207,8 @@ def _choose_output(path: Path) -> Path:
 
 def _minimize(path: Path, case: Case, results: Results, request: CheckRequest, output: OutputOptions, type_: str) -> int:
     out_path = output.out or _choose_output(path)
+    if output.out or not path.is_dir():  # in a run's folder, the default name is ours
+        check_history_output(out_path, path)
     original = next(candidate for candidate in results.anomalies if candidate.type == type_)
     shrunk = shrink(case, original, request, lambda line: print(line, file=sys.stderr), output.patience)
     name = request.as_model or infer_model(case.history)

@@ -15,8 +15,9 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.cli.commands.check_command import check_junit_path, report_to_ci
+from splitbrain.harness.cli.commands.check_command import report_to_ci
 from splitbrain.harness.cli.commands.run_command import run_and_report
+from splitbrain.harness.cli.output_files import JUNIT, check_output_file
 from splitbrain.harness.core.errors import (
     EXIT_INTERNAL,
     EXIT_INTERRUPTED,
@@ -72,7 +73,7 @@ class ExploreResult(msgspec.Struct):
 def explore_command(plan: Plan, options: Mapping[str, Any]) -> int:
     """Explore message orders and replay the one found, if any. Return the same exit codes as a run."""
     require_linux("exploring the orders of messages")
-    check_junit_path(options["junit"])
+    check_output_file(options["junit"], JUNIT)
     setup = set_up(plan)
     plan = setup.plan
     setup.target.recipe()  # raises if the node program is missing

@@ -14,11 +14,12 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.cli.commands.assess_command import prepare_assessment_or_run
-from splitbrain.harness.cli.commands.check_command import check_junit_path, report_to_ci
+from splitbrain.harness.cli.commands.check_command import report_to_ci
 from splitbrain.harness.cli.commands.recording_command import build_recorded_run, is_recording
 from splitbrain.harness.cli.commands.scenario_command import build_scenario_run, find_suite
 from splitbrain.harness.cli.commands.url_commands import split_urls
 from splitbrain.harness.cli.options import split_list_option
+from splitbrain.harness.cli.output_files import JUNIT, check_output_file
 from splitbrain.harness.cli.plan_options import (
     plan_from_options,
 )
@@ -52,6 +53,7 @@ def _dispatch_run(options: Mapping[str, Any], explicit: set[str], resources: Exi
     """Do the kind of run that the options ask for. A copy that it starts lasts as long as `resources`."""
     run: single_run.Run | Assessment | Decision
     quiet, details = bool(options["quiet"]) or bool(options["json"]), bool(options["details"])
+    check_output_file(options["junit"], JUNIT)  # a refused run is reported there too
     try:
         given, options = options, {**options, "target": "URL"}  # a malformed URL must not be reported
         options, explicit = _separate_urls(given, explicit)
@@ -225,7 +227,7 @@ def report_run(
     encode: Callable[[Results], bytes] = Results.to_json,
 ) -> int:
     """Complete a run of any kind, print its verdict, report it to CI, and return the exit code. `plan` names the test for CI."""
-    check_junit_path(junit)
+    check_output_file(junit, JUNIT)
     start = time.monotonic()
     try:
         run_end = run()
