@@ -35,6 +35,7 @@ from splitbrain.harness.clusters.local.net import NETWORK, node_address
 from splitbrain.harness.clusters.local.work_folder import choose_work_folder, remove_work_folders
 from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
 from splitbrain.harness.clusters.recipes import local_programs, python_packages
+from splitbrain.harness.clusters.run_password import make_run_password
 from splitbrain.harness.clusters.sdk_variable import direct_assertions
 from splitbrain.harness.clusters.service_process import ServiceProcess, enter_netns
 from splitbrain.harness.core.errors import SetupError
@@ -77,6 +78,7 @@ class LocalCluster(ClusterDefaults, HostDefaults):
     def __init__(self, spec: ClusterSpec) -> None:
         self.spec, self.nodes, self.options, self.run_id = spec, spec.nodes, spec.options, spec.run_id
         self.mode = RELAY if self._why_relay else NAMESPACES
+        self.password = make_run_password() if self.mode == RELAY else ""  # no other user can enter the namespaces
         rng = random.Random(spec.run_id)
         self.loopback = f"127.{rng.randint(64, 250)}.{rng.randint(1, 250)}."
         self.links: LinkController | None = None
