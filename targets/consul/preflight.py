@@ -14,7 +14,7 @@ from http import HTTPStatus
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import Indefinite
-from splitbrain.harness.core.protocols.consequences import Consequence
+from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.target import Access, Site
 from splitbrain.harness.core.urls import is_by_url
@@ -35,12 +35,16 @@ BLOCKING_QUERIES = "Consul does not show blocking queries: a consul-template or 
 
 
 class _Agent(NamedTuple):
-    """What an agent reports. `about` is {} if the token may not read it; `peers` is empty if it has no leader."""
+    """What an agent reports. `about` is {} if the token may not read it; `peers` is empty if it has no leader.
+
+    `session_risk` says which sessions of others a fault may end.
+    """
 
     about: Mapping[str, Any]
     peers: frozenset[str] = frozenset()
     has_keys: bool = False
     may_lock: bool = True
+    session_risk: str = ""
 
 
 async def inspect_consul(site: Site, options: Mapping[str, Any]) -> Survey:
@@ -55,13 +59,16 @@ async def inspect_consul(site: Site, options: Mapping[str, Any]) -> Survey:
     servers = [each["DebugConfig"] for each in about.values() if each["Config"]["Server"]]
     possible_servers = [node for node in site.nodes if node.name not in about or about[node.name]["Config"]["Server"]]
     folders = {name: str(each.get("DebugConfig", {}).get("DataDir")) for name, each in about.items()}
+    session_risk = next((agent.session_risk for agent in agents if agent.session_risk), "")
+    hazards: dict[str, str] = dict.fromkeys(FAILOVER_CAUSES, session_risk) if session_risk else {}
+    hazards[Consequence.ENDS_PROCESS] = _explain_restart_loss(servers) or session_risk
     survey = Survey(
         roles={name: "primary" if is_leader(each) else "replica" if each["Config"]["Server"] else "client" for name, each in about.items()},
         without_data=tuple(name for name, each in about.items() if not each["Config"]["Server"]),
         versions={name: str(each["Config"]["Version"]) for name, each in about.items()},
         failover_s=max(filter(None, map(_estimate_failover, servers)), default=None),
         holds="keys" if any(agent.has_keys for agent in agents) else "",
-        endangered_by={Consequence.ENDS_PROCESS: _explain_restart_loss(servers)},
+        endangered_by=hazards,
         trouble=f"{display_as_subject(leaderless)} without a leader" if leaderless else "",
         faults=DEFAULT_FAULTS,
         hidden=(BLOCKING_QUERIES,),
@@ -149,7 +156,28 @@ def _query_agent(agent: Any, folder: str) -> _Agent:
     may_lock = _check_permissions(agent, folder, about.get("Config", {}).get("NodeName"))
     with contextlib.suppress(ACLPermissionDenied):
         has_keys = bool(agent.kv.get("", keys=True, separator="/")[1])
-    return _Agent(about, frozenset(agent.status.peers()), has_keys, may_lock)
+    return _Agent(about, frozenset(agent.status.peers()), has_keys, may_lock, _explain_session_risk(agent, folder))
+
+
+def _explain_session_risk(agent: Any, folder: str) -> str:
+    """Return why a fault could end a session that is not a run's, or "". A session ends with its node's health, or without renewals."""
+    runs_folder = f"{folder.rsplit('/', 2)[0]}/"
+    if sessions := [each for each in agent.session.list()[1] or () if not each["Name"].startswith(runs_folder)]:
+        return f"it has {format_count(len(sessions), 'session')}, and a session that ends releases or deletes the keys that it locks"
+    response = _ask_authorizer(agent, [{"Resource": "session", "Segment": "", "Access": "read"}])
+    if _has_no_acls(response) or (response.status_code == HTTPStatus.OK and response.json()[0]["Allow"]):
+        return ""
+    return "it may have sessions that lock keys, which it shows only to a token with session:read"
+
+
+def _ask_authorizer(agent: Any, questions: Sequence[Mapping[str, str]]) -> Any:
+    """Return the response about the token's permissions. Consul's own UI asks this way, which writes nothing."""
+    http, timeout_s = agent.http, scale_limit(QUERY_TIMEOUT_S)
+    return http.session.post(http.uri("/v1/internal/acl/authorize"), json=questions, verify=http.verify, cert=http.cert, timeout=timeout_s)
+
+
+def _has_no_acls(response: Any) -> bool:
+    return bool(response.status_code == HTTPStatus.UNAUTHORIZED and "ACL support disabled" in response.text)
 
 
 def _check_permissions(agent: Any, folder: str, node: str | None) -> bool:
@@ -157,12 +185,8 @@ def _check_permissions(agent: Any, folder: str, node: str | None) -> bool:
     questions = [
         {"Resource": kind, "Segment": name, "Access": "write"} for kind, name in (("key", folder), ("session", node)) if name is not None
     ]
-    # Consul's own UI asks this way, which writes nothing.
-    http, timeout_s = agent.http, scale_limit(QUERY_TIMEOUT_S)
-    response = http.session.post(
-        http.uri("/v1/internal/acl/authorize"), json=questions, verify=http.verify, cert=http.cert, timeout=timeout_s
-    )
-    if response.status_code == HTTPStatus.UNAUTHORIZED and "ACL support disabled" in response.text:
+    response = _ask_authorizer(agent, questions)
+    if _has_no_acls(response):
         return True
     if response.status_code == HTTPStatus.FORBIDDEN and "not found" in response.text:
         raise Denied(response.text)
