@@ -65,6 +65,15 @@ def _fix_time_limits(request, monkeypatch):
 
 
 @pytest.fixture(autouse=True)
+def _imitate_restart_trial(request, monkeypatch):
+    """Let the imitated projects of tests without a cluster return whole from restarts. The trial's own tests override this fixture."""
+    if not is_cluster(request.node):
+        from splitbrain.harness.core.restart_evidence import RestartEvidence
+
+        monkeypatch.setattr("splitbrain.harness.run.preparation.facts.gather_evidence", lambda *_: RestartEvidence(against_restart=""))
+
+
+@pytest.fixture(autouse=True)
 def _forget_secrets():
     """Forget the secrets that a test has registered. A password such as `x` would be masked in all later tests of its process."""
     from splitbrain.harness.core.masking import clear_secrets, get_registered_secrets, register_secrets

@@ -3,6 +3,7 @@
     the cluster does not support the fault                  it is left out
     it could destroy existing data, and Splitbrain chose it  it is withheld
     it could destroy existing data, and the user named it    it is injected, after a warning
+    nothing shows that the project returns from it           it is withheld, unless the user named it
     otherwise                                                it is injected
 
 For example, a Redis has keys and no append-only file, so its survey says that the end of a process endangers them. `rolling` declares that
@@ -31,6 +32,7 @@ class Clearance(NamedTuple):
     named        the faults that the user has asked for by name
     lacking      an effect that only some parameters need -> why the cluster does not have it
     harmful      the same -> what it could destroy
+    unproven     those that are permitted only because the user has named them, although they are not known to be dangerous
     """
 
     permitted: Mapping[str, Fault]
@@ -40,6 +42,7 @@ class Clearance(NamedTuple):
     named: frozenset[str]
     lacking: Mapping[str, str]
     harmful: Mapping[str, str]
+    unproven: frozenset[str] = frozenset()
 
     def explain_refusal(self, name: str, params: Mapping[str, Any] | None = None) -> str:
         """Return why a fault must not be injected, at all or with these parameters; "" if it may."""
@@ -67,19 +70,21 @@ def judge_faults(
     lacking: Mapping[str, str] = {},
 ) -> Clearance:
     """Decide which of these faults may be injected. The last three arguments are as in `Clearance`."""
-    permitted, withheld, dangerous = {}, {}, {}
+    permitted, withheld, dangerous, unproven = {}, {}, {}, set()
     for name, fault in faults.items():
         if name in unsupported:
             continue
-        harm = _explain_harm(fault, hazards, faults)
-        if harm and name not in named:
-            withheld[name] = harm
+        harm, doubt = _explain_harm(fault, hazards, faults), _explain_doubt(fault, hazards)
+        if (harm or doubt) and name not in named:
+            withheld[name] = harm or doubt
             continue
         permitted[name] = fault
         if harm:
             dangerous[name] = harm
+        elif doubt:
+            unproven.add(name)
     harmful = {faults[name].effect: harm for name, harm in withheld.items()}
-    return Clearance(permitted, unsupported, withheld, dangerous, frozenset(named), lacking, harmful)
+    return Clearance(permitted, unsupported, withheld, dangerous, frozenset(named), lacking, harmful, frozenset(unproven))
 
 
 def load_faults(own: Iterable[str] = ()) -> dict[str, Fault]:
@@ -115,6 +120,13 @@ def _explain_harm(fault: Fault, hazards: Hazards, faults: Mapping[str, Fault]) -
         if theirs and theirs.issubset(consequences):
             return harm
     return ""
+
+
+def _explain_doubt(fault: Fault, hazards: Hazards) -> str:
+    """Return why the project may not return from a fault, or ""."""
+    if not hazards.unproven:
+        return ""
+    return next((hazards.unproven[each] for each in _read_consequences(fault) if each in hazards.unproven), "")
 
 
 def _read_consequences(fault: Fault) -> list[Consequence]:

@@ -27,12 +27,14 @@ class Hazards(msgspec.Struct, frozen=True):
     by_fault        name of a fault -> the same, from a survey's `losing`
     suggested       the faults that this survey suggests; they are not dangerous merely because they resemble one in `by_fault`
     no_restart      why a container would not come back, or only without its data
+    unproven        consequence -> why the project may not return from it. Such a fault must be named, but gets no warning
     """
 
     by_consequence: dict[str, str] = {}
     by_fault: dict[str, str] = {}
     suggested: tuple[str, ...] = ()
     no_restart: str = ""
+    unproven: dict[str, str] = {}
 
     def __bool__(self) -> bool:
         return bool(self.by_consequence or self.by_fault or self.no_restart)
@@ -44,17 +46,25 @@ class Hazards(msgspec.Struct, frozen=True):
         by_consequence = dict(self.by_consequence)
         for container in containers:
             harm = self.by_consequence.get(Consequence.ENDS_PROCESS) or self.by_fault.get("kill") or container.no_restart
-            if harm and container.health_watcher:  # a node that is paused, slow or cut off may fail its health check
-                restart = f"{container.health_watcher} may restart {container.name} once it seems unhealthy"
-                by_consequence.setdefault(Consequence.ISOLATES_NODE, f"{restart}, and {harm}")
+            if why := explain_restart_by_watcher(container, harm):
+                by_consequence.setdefault(Consequence.ISOLATES_NODE, why)
         return msgspec.structs.replace(self, by_consequence=by_consequence, no_restart=no_restart)
 
     def add_entry_point(self) -> Hazards:
         """Return a copy for a run with --via. Its clients are cut off at the proxies, which also serve others and may start a failover."""
-        harm = self.by_consequence.get(Consequence.ISOLATES_NODE)
-        if harm is None:
-            return self
-        return msgspec.structs.replace(self, by_consequence={Consequence.CUTS_CLIENTS: harm, **self.by_consequence})
+
+        def extend(reasons: dict[str, str]) -> dict[str, str]:
+            why = reasons.get(Consequence.ISOLATES_NODE)
+            return reasons if why is None else {Consequence.CUTS_CLIENTS: why, **reasons}
+
+        return msgspec.structs.replace(self, by_consequence=extend(self.by_consequence), unproven=extend(self.unproven))
+
+
+def explain_restart_by_watcher(container: Container, harm: str) -> str:
+    """Return how a pause or a partition could lead to the harm of a restart, or "". A watcher on the host cannot be seen."""
+    if not harm or not (container.health_watcher or container.health):
+        return ""
+    return f"{container.health_watcher or 'a watcher on the host'} may restart {container.name} once it seems unhealthy, and {harm}"
 
 
 def assume_data(why: str) -> Hazards:

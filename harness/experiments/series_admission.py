@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from msgspec.structs import replace
+
 from splitbrain.harness.clusters.admission import STARTUP_LIMIT_S
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.hazards import assess_survey
@@ -35,7 +37,10 @@ def open_attached_series(request: Request, jobs: int, scheduler: str, named: Col
     has_survey = load_target_class(faulted.target).survey is not Target.survey
 
     def inspect() -> ClusterState:
-        return _summarize(faulted, inspect_selection(faulted), was_detected=has_survey and decision.system is not None)
+        project = inspect_selection(faulted)
+        state = _summarize(faulted, project, was_detected=has_survey and decision.system is not None)
+        doubts = facts.evidence.list_doubts(project.systems[0].settings if project.systems else {})
+        return state._replace(hazards=replace(state.hazards, unproven=doubts))
 
     state = inspect()
     if state.trouble:

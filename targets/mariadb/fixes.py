@@ -38,7 +38,7 @@ async def read_server_risks(access: Access) -> list[Risk]:
     """Return the risks in when this server syncs its logs, and in how its primary replicates."""
     async with topology.connect(access) as connection:
         settings = await read_session_variables(connection, FLUSH, FLUSH_METHOD, DOUBLEWRITE, "log_bin", "sync_binlog", "wsrep_on")
-        persisted = await _read_persisted(connection)
+        persisted = await read_persisted(connection)
         is_cluster_member = is_on(settings.get("wsrep_on")) or await read_member(connection) is not None
     risks = [_fit_to_persisted(risk, persisted) for risk in (*list_sync_risks(settings), *_list_page_risks(settings))]
     replicas = len(serving_nodes(access.site)) - 1
@@ -85,7 +85,7 @@ def _list_page_risks(settings: Mapping[str, str]) -> list[Risk]:
     return risks
 
 
-async def _read_persisted(connection: Connection) -> set[str]:
+async def read_persisted(connection: Connection) -> set[str]:
     """Return the variables that SET PERSIST has stored with the data. Only MySQL from 8.0 has any."""
     try:
         return {name.lower() for (name,) in await connection.ask(PERSISTED_SQL)}

@@ -102,6 +102,7 @@ class Opensearch(Database):
     check_login = staticmethod(preflight.check_login)
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_opensearch)
+    read_volatile_settings = staticmethod(preflight.read_transient_settings)
     find_primaries = staticmethod(topology.find_primaries)
     read_client_risks = staticmethod(fixes.read_client_risks)
 

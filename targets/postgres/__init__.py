@@ -40,6 +40,7 @@ from splitbrain.targets.postgres.dialect import DIALECT, FIRST_VERSIONS
 from splitbrain.targets.postgres.isolation import PostgresAdapter
 from splitbrain.targets.postgres.patroni_failover import Patroni, inspect_patroni
 from splitbrain.targets.postgres.promises import PROMISES
+from splitbrain.targets.postgres.settings import read_settings
 from splitbrain.targets.postgres.streaming import is_primary_or_streaming
 from splitbrain.targets.postgres.url import read_postgres_url
 from splitbrain.targets.postgres.wal_recycling import recycle_wal
@@ -98,6 +99,7 @@ class Postgres(SqlDatabase):
     check_login = staticmethod(preflight.check_login)
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_postgres)
+    read_volatile_settings = staticmethod(read_settings)
     find_primaries = staticmethod(topology.find_primaries)
     recycle_log = staticmethod(recycle_wal)
     read_server_risks = staticmethod(fixes.read_server_risks)

@@ -43,6 +43,7 @@ from splitbrain.targets.redis.forgotten import FORGOTTEN, find_forgotten_primari
 from splitbrain.targets.redis.maintenance import rewrite_data_file
 from splitbrain.targets.redis.preflight import check_login, check_permissions, inspect_redis
 from splitbrain.targets.redis.sentinels import Sentinels, inspect_sentinels
+from splitbrain.targets.redis.settings import read_settings
 from splitbrain.targets.redis.slots import ClusterClient, find_primary_of, find_shards
 from splitbrain.targets.redis.url import read_redis_url
 from splitbrain.targets.tls import TLS_OPTIONS
@@ -117,6 +118,7 @@ class Redis(Database):
     check_login = staticmethod(check_login)
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(inspect_redis)
+    read_volatile_settings = staticmethod(read_settings)
     find_primaries = staticmethod(topology.find_primaries)
     read_server_risks = staticmethod(fixes.read_server_risks)
     read_client_risks = staticmethod(fixes.read_client_risks)

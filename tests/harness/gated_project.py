@@ -140,7 +140,8 @@ def imitate_project(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     seen = made.seen = {node: Container(name=f"shop_{node}", processes=(("etcd",),), ports=(2379,)) for node in NODES}
     made.nodes = [Node(node, index, label=f"shop_{node}") for index, node in enumerate(NODES)]
-    there = SimpleNamespace(seen=seen, nodes=made.nodes, left_out=(), site=AsyncMock())
+    made.site = AsyncMock()
+    there = SimpleNamespace(seen=seen, nodes=made.nodes, left_out=(), site=AsyncMock(return_value=made.site))
     monkeypatch.setattr(survey, "open_project", lambda attach: contextlib.nullcontext(there))
     monkeypatch.setattr(survey, "inspect_application", AsyncMock(return_value=(None, None)))
     monkeypatch.setattr(Etcd, "survey", lambda self, site: made.survey)

@@ -38,6 +38,7 @@ def format_system_lines(request: Request, system: SystemReport, project: Project
         yield from map(escape_line, system.describe_writes(lists_statements=False))
     yield from (escape_line(f"warning: {text}") for text in (*system.warnings, *system.on_restart))
     yield from _format_withheld_faults(plan, system, details)
+    yield from map(escape_line, system.evidence)
     yield from _format_commands(system, request.implies_assessment)
 
 

@@ -10,8 +10,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.failures import catalog, list_failure_names
 from splitbrain.harness.core.failures.declaration import Failure
 from splitbrain.harness.core.protocols.applying import APPLY
-from splitbrain.harness.run.preparation.decision import implies_default_faults
-from splitbrain.harness.run.preparation.facts import Facts
+from splitbrain.harness.run.preparation.facts import Facts, implies_default_faults
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.store.plan import Plan
 

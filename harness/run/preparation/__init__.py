@@ -1,6 +1,6 @@
 """Prepares a run, in the same way for every command.
 
-    with open_system(request) as facts:      # facts.py: copy or attach, wait for the start, and survey
+    with open_system(request) as facts:      # facts.py: copy or attach, wait for the start, survey, and try restarts
         decision = decide(request, facts)    # decision.py: no I/O; the result is immutable
         obtain_consent(decision)             # consent.py: print its notices, and ask about a risk
 

@@ -20,10 +20,9 @@ from splitbrain.harness.core.node_roles import Topology
 from splitbrain.harness.core.options import leave_open
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.varied_sql import RANDOM, SQL, HasVariedSql
-from splitbrain.harness.core.system_files import has_toml_suffix
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.run.preparation.addressing import survey_addressing
-from splitbrain.harness.run.preparation.facts import Facts
+from splitbrain.harness.run.preparation.facts import Facts, implies_default_faults
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import suggest_plan
 from splitbrain.harness.run.preparation.selection import UNTOUCHED, select_system
@@ -90,11 +89,6 @@ def _find_risk(facts: Facts, system: SystemReport | None) -> str:
     if facts.is_final and not system.answered and facts.located.is_borrowed:
         return format_unchecked_risk(system.wrong)
     return system.risk
-
-
-def implies_default_faults(target: str, facts: Facts) -> bool:
-    """A system file or an application gets the default faults, as a detected system does. Another named target gets none."""
-    return not target or has_toml_suffix(target) or facts.database is not None
 
 
 def _choose_nemesis(request: Request, facts: Facts, given: Plan) -> list[str]:
@@ -226,6 +220,13 @@ def _choose_topology(request: Request, facts: Facts, system: SystemReport) -> To
 
 
 def _assess_hazards(facts: Facts, system: SystemReport | None) -> Hazards:
+    hazards = _assess_data(facts, system)
+    if not facts.located.is_borrowed:
+        return hazards
+    return msgspec.structs.replace(hazards, unproven=facts.evidence.list_doubts(system.settings if system is not None else {}))
+
+
+def _assess_data(facts: Facts, system: SystemReport | None) -> Hazards:
     if system is None:
         return assess_survey(load_target_class(facts.located.target), None).add_containers(facts.project.unknown)
     if facts.database is not None:

@@ -1,4 +1,4 @@
-"""Gathers all that a decision rests on. Apart from starting a copy, this changes nothing."""
+"""Gathers all that a decision rests on. Apart from starting copies, this changes nothing."""
 
 from __future__ import annotations
 
@@ -16,9 +16,12 @@ from splitbrain.harness.core.options import ALL_FOLLOWING
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.restart_evidence import RestartEvidence
+from splitbrain.harness.core.system_files import has_toml_suffix
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.run.preparation.database import Database, survey_database
+from splitbrain.harness.run.preparation.evidence import Trial, announce_evidence, chooses_faults, gather_evidence
 from splitbrain.harness.run.preparation.measured_failover import load_failover_time
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.startup import await_startup
@@ -41,6 +44,7 @@ class Facts(msgspec.Struct, frozen=True):
     database   the system behind the target, if that is an application
     measured   target -> the failover time that `prepare --measure` has saved
     is_final   the run's own process has made the survey, so there will be no other
+    evidence   whether a borrowed project returns whole from a fault
     """
 
     located: Plan
@@ -48,6 +52,7 @@ class Facts(msgspec.Struct, frozen=True):
     database: Database | None = None
     measured: Mapping[str, float] = {}
     is_final: bool = False
+    evidence: RestartEvidence = RestartEvidence()
 
 
 @contextlib.contextmanager
@@ -69,7 +74,30 @@ def open_system(request: Request, inspect: Callable[[Plan], ProjectReport] | Non
         else:
             project = ProjectReport([], {})
         database = _find_database(request, plan, project)
-        yield Facts(deepcopy(plan), project, database, _load_measured_times(plan, project))
+        facts = Facts(deepcopy(plan), project, database, _load_measured_times(plan, project))
+        if request.has_containers and plan.is_borrowed:
+            facts = msgspec.structs.replace(facts, evidence=_gather_evidence(request, facts, is_look=inspect is not None))
+        yield facts
+
+
+def implies_default_faults(target: str, facts: Facts) -> bool:
+    """A system file or an application gets the default faults, as a detected system does. Another named target gets none."""
+    return not target or has_toml_suffix(target) or facts.database is not None
+
+
+def _gather_evidence(request: Request, facts: Facts, is_look: bool) -> RestartEvidence:
+    plan, project = facts.located, facts.project
+    systems = [facts.database.system] if facts.database is not None else [each for each in project.systems if not each.stores_nothing]
+    system = systems[0] if len(systems) == 1 else None
+    if is_look:
+        return gather_evidence(plan, project, system, Trial.ASSUMED)
+    has_default_faults = request.leaves_open("nemesis") and implies_default_faults(plan.target, facts)
+    is_refused = system is not None and (system.unsafe or system.refused or (bool(system.wrong) and not plan.target))
+    if system is None or is_refused or not (request.is_series or chooses_faults(plan, has_default_faults)):
+        return gather_evidence(plan, project, system, Trial.SKIPPED)
+    evidence = gather_evidence(plan, project, system, Trial.MADE)
+    announce_evidence(evidence, system)
+    return evidence
 
 
 def _plan_survey(request: Request, plan: Plan) -> Plan:

@@ -7,15 +7,19 @@ from collections.abc import Iterator
 import msgspec
 
 from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.fault_gate import judge_faults, load_faults
+from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.harness.core.restart_evidence import NOT_TRIED
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation.decision import decide
+from splitbrain.harness.run.preparation.evidence import describe_evidence
 from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.run_commands import suggest_plan
-from splitbrain.harness.run.preparation.survey import Preview, ProjectReport, SystemReport
+from splitbrain.harness.run.preparation.survey import Preview, ProjectReport, SystemReport, list_schedule_faults
 
 
 def add_preview(request: Request, facts: Facts, system: SystemReport) -> None:
@@ -38,6 +42,18 @@ def add_preview(request: Request, facts: Facts, system: SystemReport) -> None:
     system.decision = Preview(
         setup.plan.workload, clients, setup.failover_s, list(driver.episodes), driver.time_limit_s, driver.is_single_round
     )
+
+
+def add_evidence(facts: Facts, system: SystemReport) -> None:
+    """Add to a running system's report which faults need evidence. A short test would name its faults, so it gets none of those."""
+    if system.wrong or not facts.located.is_borrowed:
+        return
+    system.evidence = describe_evidence(facts.evidence, system)
+    doubts = facts.evidence.list_doubts(system.settings) | dict.fromkeys(facts.evidence.pending, NOT_TRIED)
+    withheld = judge_faults(load_faults(), Hazards(unproven=doubts)).withheld
+    system.faults = [kind for kind in system.faults if kind not in withheld]
+    if system.schedule and not withheld.keys().isdisjoint(list_schedule_faults(system.schedule)):
+        system.schedule = ""
 
 
 def describe_preview(preview: Preview) -> Iterator[str]:

@@ -58,6 +58,7 @@ from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Node, Site, Target, get_declared_options
 from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.restart_evidence import Settings
 from splitbrain.harness.core.shared_data import SharedData
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.target_loading import load_target_class, read_target_options
@@ -70,6 +71,7 @@ from splitbrain.harness.run.preparation.application import Api, ApplicationRepor
 from splitbrain.harness.run.preparation.coordinators import locate_coordinators
 from splitbrain.harness.run.preparation.relations import inspect_separately, note_outside_manager
 from splitbrain.harness.run.preparation.unknown_services import UnknownService, find_unknown_services
+from splitbrain.harness.run.preparation.volatile_settings import read_volatile_settings
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import load_cluster_class, supports_workload
 
@@ -137,6 +139,9 @@ class SystemReport(msgspec.Struct):
     entry_points  the proxies and routers that may be in front of it
     not_default  fault -> why the default leaves it out, although it endangers no data
     unpromised  the faults that the system need not survive
+    needs_survivor  it may need an operator once all its nodes have stopped
+    settings    those that a restart may change; never displayed
+    evidence    sentences about the faults that need evidence; filled in by `look`
     topology    that of the nodes that run the target, so without a helper system
     cache       the setting by which its persistence is explicitly switched off
     stores_nothing  why it has no write to lose, as a clause; "" if it stores data
@@ -184,6 +189,9 @@ class SystemReport(msgspec.Struct):
     hazards: Hazards = msgspec.field(default_factory=Hazards)
     not_default: dict[str, str] = {}
     unpromised: list[str] = []
+    needs_survivor: bool = False
+    settings: Settings = {}
+    evidence: list[str] = []
     fails_over: bool = True
     may_be_starting: bool = False
     manager: str = ""
@@ -430,6 +438,7 @@ async def _inspect_system(
         _apply_survey(report, survey)
         report.coordination = locate_coordinators(survey.coordination, system, {row.node: row.name for row in rows})
         _apply_promises(report, target, survey, is_copy)
+        report.settings = await read_volatile_settings(target, site)
     except SplitbrainError as error:
         report.wrong, report.way_out, report.refused = error.seen, error.way_out, isinstance(error, AccessError)
         report.silent = isinstance(error, SetupError) and NO_ANSWER.search(error.seen) is not None
@@ -526,7 +535,7 @@ def _apply_promises(report: SystemReport, target: Target, survey: Survey, is_cop
     """Suggest no fault that the system need not survive, and on a copy the crashes that it must."""
     reasons = target.unpromised()
     unpromised = {name: reasons[fault.effect] for name, fault in load_faults().items() if fault.effect in reasons}
-    report.unpromised = list(unpromised)
+    report.unpromised, report.needs_survivor = list(unpromised), "kill" in survey.unsuitable
     report.suggested = [kind for kind in report.suggested if kind not in unpromised]
     report.not_default = _find_unsuitable_faults(survey, unpromised, is_copy)
     if not is_copy:

@@ -62,6 +62,7 @@ class CopySettings(NamedTuple):
     commands         the user's commands that will run on this machine, apart from the set-up
     ready_timeout_s  the user's limit for the start
     reuse_images     an earlier copy of the same series has built them
+    disks            None for plain volumes
     store            where the logs of a failed start go
     required         patterns for the services that must not be left out, apart from the data services
     adapt            changes the resolved project, before it is made private
@@ -73,7 +74,7 @@ class CopySettings(NamedTuple):
     keep: bool = False
     offline: bool = False
     reuse_images: bool = False
-    disks: DiskRequest = DiskRequest()
+    disks: DiskRequest | None = DiskRequest()
     store: Path | None = None
     required: Sequence[str] = ALL_SERVICES
     adapt: Callable[[Model], None] = lambda model: None
@@ -185,13 +186,13 @@ def _provide_images(supply: ImageSupply, blueprint: Blueprint, settings: CopySet
     supply.provide(blueprint.model, settings.offline, settings.reuse_images)
 
 
-def _prepare_copy(engine: Engine, forms: Sequence[Blueprint], folder: Path, request: DiskRequest, is_legacy: bool) -> Copy:
+def _prepare_copy(engine: Engine, forms: Sequence[Blueprint], folder: Path, request: DiskRequest | None, is_legacy: bool) -> Copy:
     """Create what must exist before the containers do, and write the copy's Compose file. A second form is that of a pending change."""
     blueprint = forms[0]
     with ThreadPoolExecutor(2) as pool:  # each step mostly waits for its helper container
         firewall = pool.submit(install_firewall, engine, blueprint.id)
         resolver = pool.submit(start_resolver, engine, forms)
-        disks = provide_disks(engine, blueprint, is_legacy, request)
+        disks = {} if request is None else provide_disks(engine, blueprint, is_legacy, request)
         fill_private_copies(engine, blueprint)
         lower_open_file_limits(engine, blueprint)
         for form in forms:

@@ -30,7 +30,7 @@ def read_passwords(lab, namespace):
     [
         pytest.param("etcd", "-o reads=serializable --nemesis partition --time-limit 20", "nonlinearizable", id="etcd-stale"),
         pytest.param("etcd", "--nemesis partition --time-limit 20", None, id="etcd"),
-        pytest.param("redis", "--time-limit 25", "lost-write", id="redis"),
+        pytest.param("redis", "--nemesis default,kill --time-limit 25", "lost-write", id="redis"),
         pytest.param("postgres", "--time-limit 25", None, id="postgres"),
     ],
 )

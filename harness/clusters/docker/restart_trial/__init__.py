@@ -1,0 +1,1 @@
+"""Tries restarts on a disposable copy of a running project, before a run chooses any for the project itself."""
