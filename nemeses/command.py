@@ -80,6 +80,7 @@ class Command(Fault):
         if view.cluster is None:
             return Outcome("skipped", "there is no cluster to run a command in")
         beside = params["where"] == "beside"
+        await view.cluster.allow_exits(token, targets)
         running = asyncio.ensure_future(_run_all(view, targets, params, beside))
         # Register the cancellation as this fault's undo, so that the final heal kills a command that is still running.
         plane.owe(token, partial(_cancel, running), leaving=list(view.nodes) if beside else targets)

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.assessed_row import NOT_PLAYED, judge_row
 from splitbrain.harness.check.remedies.fixes import list_open_risks
+from splitbrain.harness.check.restarts.left_broken import LEFT_BROKEN
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.fixes import Fix
@@ -88,7 +89,7 @@ def judge_assessment(folder: Path, record: AssessmentRecord, parts: Mapping[str,
     assessed.unused = [name for name in record.accepted if name not in found]
     if record.interrupted:
         results.cut_short = results.cut_short or "the assessment was interrupted"
-    _decide(results, assessed, record.interrupted)
+    _decide(results, assessed, record.interrupted, list(parts.values()))
     return results
 
 
@@ -132,17 +133,25 @@ def _rank(row: AssessedRow, linked: str) -> tuple[float, ...]:
     return row.part == linked, severity, row.lost or 0, len(row.findings), is_episodes and row.valid is True, row.writes_down_s or 0.0
 
 
-def _decide(results: Results, assessed: Assessed, is_interrupted: bool) -> None:
+def _decide(results: Results, assessed: Assessed, is_interrupted: bool, parts: Sequence[Results]) -> None:
     rows = [*results.assessment, *assessed.episodes]
     if failed := [row for row in rows if row.valid is False]:
         results.valid = False
         results.set_reasons(*_unite(results.parts[row.part].list_reasons() for row in failed))
         return
-    doubts = list(_list_doubts(results, assessed, is_interrupted))
+    others = [doubt for doubt in _list_doubts(results, assessed, is_interrupted) if doubt.code != LEFT_BROKEN]
+    doubts = [*_list_broken_containers(parts), *others]
     results.valid = "unknown" if doubts else True
     if doubts:
         results.holds = []
     results.set_reasons(*doubts, *_list_limits(results, assessed))
+
+
+def _list_broken_containers(parts: Sequence[Results]) -> Iterator[Reason]:
+    """Yield what any part has broken in the user's own project, even one without a row, or one whose findings are accepted."""
+    for own in parts:
+        if entry := own.checkers.get(LEFT_BROKEN):
+            yield next((reason for reason in own.reasons if reason.code == LEFT_BROKEN), Reason(LEFT_BROKEN, entry["reason"]))
 
 
 def _list_doubts(results: Results, assessed: Assessed, is_interrupted: bool) -> Iterator[Reason]:

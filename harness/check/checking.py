@@ -163,9 +163,10 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     verdicts |= check_dead_answers(history, context)
     if context.is_run:
         from splitbrain.harness.check.restarts.applied_change import judge_applied_change
+        from splitbrain.harness.check.restarts.left_broken import check_left_broken
         from splitbrain.harness.check.restarts.stays_down import check_reboots
 
-        verdicts |= check_missing_ids(history) | check_reboots(context)
+        verdicts |= check_missing_ids(history) | check_reboots(context) | check_left_broken(context.events)
         verdicts = judge_applied_change(context.events, verdicts)
     verdicts = discard_if_load_strayed(verdicts, context.events)
     # From here on, the steps only explain the verdict. If one fails, that becomes a note.

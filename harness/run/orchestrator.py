@@ -46,6 +46,7 @@ from splitbrain.harness.run.preflight.promised import update_promise
 from splitbrain.harness.run.preflight.risks import record_risks
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.late_survey import decide_again
+from splitbrain.harness.run.preparation.own_clients import list_client_needs
 from splitbrain.harness.run.preparation.subject import record_subject
 from splitbrain.harness.run.progress.live import LiveView
 from splitbrain.harness.run.watchers.assertion_reader import collect_assertions
@@ -114,7 +115,7 @@ class _Orchestrator:
             owner_pid=int(os.environ.get("SPLITBRAIN_OWNER_PID", os.getpid())),
             ssh=plan.ssh,
             keep_data=plan.keep_data or plan.copy is not None,  # the data of a copy goes with it
-            needs=_list_effects(setup),
+            needs=_list_effects(setup) | list_client_needs(self.target, plan.attach),
             caps=Caps(plan.max_connections, plan.max_traffic, plan.admission.connections),
             via=plan.via,
             application=setup.application,

@@ -29,8 +29,10 @@ from splitbrain.harness.clusters.docker.helper import agent_argv
 from splitbrain.harness.clusters.docker.images import RELAY, helper_tag
 from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot, Inspector
 from splitbrain.harness.clusters.docker.leftovers import attached_by_other_runs
+from splitbrain.harness.clusters.docker.orchestrators import explain_ban
 from splitbrain.harness.clusters.docker.project_health import ProjectHealth
 from splitbrain.harness.clusters.docker.shared_namespaces import find_shared_namespaces
+from splitbrain.harness.clusters.docker.stop_claims import claim_any_exit
 from splitbrain.harness.clusters.docker.watch import read_last_line
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Attach
@@ -251,9 +253,11 @@ class ContainerApplication(Application):
         guests = [name for name, snapshot in self._snapshots.items() if snapshot.guest_of]
         self.notes += [f"{name} shares another container's network, and its messages count as that container's" for name in guests]
         with self._engine.translate_errors("recording the containers' state"):
+            if why := explain_ban("process", map(self._engine.api.inspect_container, self.containers)):
+                raise SetupError(f"a trial may end any container, but {why}", "nothing was touched")
             if busy := attached_by_other_runs(self._engine, self._run_id) & self.containers.keys():
                 raise SetupError(f"another run is attached to {min(busy)}", "nothing was touched", "wait until it has finished")
-            record.write_record(self._engine, self._run_id, os.getpid(), list(self.containers))
+            record.write_record(self._engine, self._run_id, os.getpid(), list(self.containers), claim_any_exit(self.containers))
         self._health = await asyncio.to_thread(ProjectHealth, self._engine, self.containers, startup_s=0)
         await asyncio.to_thread(self._health.wait_for_first_checks)  # their messages must not be taken for a request's
         labels = run_labels(self._run_id, os.getpid(), "helper")

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import inspect
 import os
 from collections.abc import Callable, Mapping
-from typing import Any, ClassVar
+from typing import Any, ClassVar, cast
 
 import msgspec
 
@@ -20,6 +21,7 @@ from splitbrain.harness.clusters.clients.connect_gate import ConnectGate, Route,
 from splitbrain.harness.clusters.clients.original_addresses import get_program_route
 from splitbrain.harness.core.errors import Definite, Indefinite, NotLeader, UsageError
 from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, ErrorTable, Result, methods
+from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.targets.program.process import MAX_ANSWER_BYTES, MAX_QUOTED_CHARS, ClientProcess, run_one_request
@@ -74,7 +76,7 @@ class ProgramClient:
     async def open(self) -> None:
         """Start the program, and let it connect."""
         waiting = self.starting.setdefault(self.access.node.name, [])
-        route = get_program_route(self.access.site)
+        route = get_program_route(self.access.site) or await self._keep_from_strangers()
         opening = waiting.pop(0) if waiting else _StartingProgram(self.program, self._build_open_request(), route)
         try:
             # If the op times out, the program continues to start, and the node's next client takes it over.
@@ -82,6 +84,19 @@ class ProgramClient:
         except asyncio.CancelledError:
             waiting.append(opening)
             raise
+
+    async def _keep_from_strangers(self) -> Route | None:
+        """Return the route that keeps the program from a container which has taken a node's address, if one is needed.
+
+        A program that cannot run behind a gate is given addresses that no container can take.
+        """
+        site = with_defaults(self.access.site, SiteDefaults)
+        if site.divert is None:
+            return None
+        if await asyncio.to_thread(try_behind_gate, self.program) != "":
+            site.pin_endpoints()
+            return None
+        return cast(Route, site.divert)
 
     def _build_open_request(self) -> dict[str, Any]:
         host, port = self.access.endpoint(int(self.access.options["port"]))
@@ -194,6 +209,7 @@ def query_capabilities(program: str) -> list[str]:
     return [str(name) for name in declared]
 
 
+@functools.cache
 def try_behind_gate(program: str) -> str:
     """Return why a working program cannot run behind a gate, or "" if it can."""
     if reason := explain_missing_gate():

@@ -8,6 +8,7 @@ change with each start.
 Undoing: every effect is filed under its fault id (`token`) before it is made, so an interrupted injection is still undone. `undo` visits
 everything that may hold an effect: undo functions, disks, relays, the agent, and the nodes held down. `heal` does that for every id, starts
 all nodes and checks that no effect remains. For example, if faults A and B both kill n1, undoing A leaves it down, and undoing B starts it.
+A cluster refuses to start a borrowed node that no fault has stopped.
 `agent_session.py` starts the agent, and replaces it if it dies.
 
 Methods return `Evidence`. Its key `in_place` says that the requested change (the fault, or its undoing) was verified, and `why` gives
@@ -35,7 +36,7 @@ from splitbrain.harness.clusters.backends.link_selection import LINK_EFFECTS, de
 from splitbrain.harness.clusters.backends.node_locks import NodeLocks
 from splitbrain.harness.clusters.backends.stalls import explain_no_stalls, stall_nodes
 from splitbrain.harness.clusters.backends.stopping import StoppingNodes, has_exited
-from splitbrain.harness.clusters.backends.undo import PendingUndo, Undo
+from splitbrain.harness.clusters.backends.undo import EXIT_REASONS, PendingUndo, Undo
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import LostError, SplitbrainError, Unsupported
 from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, Say
@@ -224,6 +225,8 @@ class AgentBackend(AgentSession):
         """Limit resources of the nodes' processes."""
         (effect,) = (f"limit:{name}" for name in limits)
         async with self._injecting(effect), self._process_locks.hold(nodes):
+            if effect in EXIT_REASONS:
+                await self.host.allow_exits(token, nodes)
             return await self._inject(effect, "limit", {"token": token, "limits": limits, "nodes": await self._places(nodes)})
 
     async def disk(self, token: str, nodes: Sequence[str], **what: Any) -> Evidence:
@@ -282,6 +285,7 @@ class AgentBackend(AgentSession):
         # Last, with the causes removed, restart the services that exited on their own under this fault.
         parts += await self._disks.end_allowed_exits(token)
         parts += await self._restart_exited(token)
+        await self.host.end_exits(token)
         evidence = merge_undo_evidence(parts)
         if token in self._disks.unused:  # it was only a kill, which says nothing about syncing
             self._disks.unused.discard(token)

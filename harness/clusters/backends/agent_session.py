@@ -78,6 +78,8 @@ class AgentSession:
         self._mechanisms |= {offer.effect: offer for offer in self.host.offers()}
         if FAILED_CALL_EFFECT not in self.host.lacks:
             self._mechanisms |= restrict_call_failures(self._mechanisms, self.host.traces_calls)
+        bans = {effect: self.host.explain_ban(effect) for effect, mechanism in self._mechanisms.items() if mechanism.works}
+        self._mechanisms |= {effect: Mechanism(effect, works=False, why=why) for effect, why in bans.items() if why}
         self._watcher = asyncio.create_task(self._watch(self._link))
 
     async def close(self) -> None:
@@ -110,6 +112,7 @@ class AgentSession:
                 "bridges": dict(place.bridges),
                 "published": [list(each) for each in place.published],
                 **{key: getattr(place, key) for key in ("root", "data", "disk", "device", "mounts", "not_its", "mates", "besides")},
+                **({"displaced": True, "addresses": []} if place.displaced else {}),
                 **({} if place.disks is None else {"disks": dict(place.disks), "no_disk": dict(place.no_disk)}),
             }
             for node, place in zip(ordered, places, strict=True)

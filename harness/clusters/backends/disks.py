@@ -122,7 +122,7 @@ class DiskFaults:
         if name != "power":
             up = self._select_nodes_with_disks(token, up)
         if name in EXIT_REASONS:
-            self._allow_exits(token, list(up), name)
+            await self._allow_exits(token, list(up), name)
         if name in ("power", "eio"):
             self.dead[token] = dict(up)  # assume the worst: an agent that dies in this call may have shut them all down
         evidence = await self._backend.inject(f"disk:{name}", "disk", {"token": token, "what": {name: dict(settings)}, "nodes": up})
@@ -253,7 +253,7 @@ class DiskFaults:
                 }
             await self._check_shared_files(token, opened, settings, all_nodes)
             self._helix = self._helix or settings["layout"] == "helix"
-            self._allow_exits(token, list(reachable), "damage")
+            await self._allow_exits(token, list(reachable), "damage")
             await asyncio.sleep(float(settings["age"]) if settings["kind"] == "restore" else 0)
             async with self._process_locks.hold(to_kill := [*reachable, *dependents]):
                 if settings["service"] == "down":
@@ -337,10 +337,11 @@ class DiskFaults:
         place = (await self._backend.places([node]))[node]
         return dict(await self._backend.ask("disk_drop", token=token, nodes={node: place}, path=path))
 
-    def _allow_exits(self, token: str, nodes: list[str], effect: str) -> None:
+    async def _allow_exits(self, token: str, nodes: list[str], effect: str) -> None:
         """Allow these services to exit on their own during this effect, which is correct behaviour."""
         self._allowed_exits[token] = nodes, effect
         self._backend.emit("may-exit", {"token": token, "nodes": nodes, "why": EXIT_REASONS[effect], "for_good": effect == "damage"})
+        await self._backend.host.allow_exits(token, nodes)
 
     async def end_allowed_exits(self, token: str) -> list[UndoEvidence]:
         """Start the services that exited under a fault that is now undone. Later exits are findings."""

@@ -28,6 +28,7 @@ from splitbrain.harness.clusters.clients.socket_filter import filter_unsupported
 from splitbrain.harness.core.errors import LostError
 from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, Pair, PairEvidence, UndoEvidence
+from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.platforms import is_linux
@@ -113,6 +114,7 @@ class ClientRelay:
 
     def site(self, site: Any, home: str) -> Any:
         """Return the site for a client that belongs to the node `home`."""
+        with_defaults(site, SiteDefaults).pin_endpoints()  # the relay keeps each address, also while its node is down
         return RelayedSite(site, self.endpoint, home)
 
     def endpoint(self, home: str, node: str, port: int, to: tuple[str, int]) -> tuple[str, int]:

@@ -132,10 +132,10 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
                 self._created.devices = dict(self.volumes.get("devices", {}))
                 self._created.links = dict(self.volumes.get("links", {}))
             await traced.open_tracer(self.plane.points, self.spec, self._created)
-        callbacks = (self._on_exit, self._on_start, self._on_stop, self._other_runs.on_signal, self._endpoints.follow)
+        callbacks = (self._on_exit, self._on_start, self._on_stop, self._other_runs.on_signal, self._on_snapshot)
         self._nodes = NodeContainers(engine, self.nodes, self._created, self._service, self.spec.logs, *callbacks)
         if self.spec.attach:
-            self._start_following()
+            self._start_following(self._on_start)
         if self.is_copy and POINT_EFFECT in self.spec.needs:
             await traced.open_tracer(self.plane.points, self.spec)
             self._traced_copy = TracedCopy(engine, cast(ChangingCluster, self), self._containers, self.plane.points)
@@ -200,10 +200,12 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
 
     async def kill(self, nodes: Sequence[str]) -> None:
         """Send SIGKILL to all processes of these containers at once."""
+        await self._in_thread(self._containers.claim_stops, [self._node(name) for name in nodes])
         await self._for_each_node(self._containers.kill, nodes)
 
     async def stop(self, nodes: Sequence[str], limit_s: float) -> list[str]:
         """Send each container its stop signal, and return the nodes that had to be killed."""
+        await self._in_thread(self._containers.claim_stops, [self._node(name) for name in nodes])
         if self._copy_editor is not None:
             await asyncio.gather(*(self._in_thread(self._copy_editor.hooks.prepare_stop, self._node(name).label) for name in nodes))
         graceful_exits = await asyncio.gather(*(self._in_thread(self._containers.stop, self._node(name), limit_s) for name in nodes))
@@ -238,6 +240,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             neighbour_nodes,
             neighbour_containers,
             snapshot.host_endpoints,
+            displaced=await self._in_thread(self._is_displaced, node),
         )
         if self._copy_disks is not None:
             location = await self._in_thread(self._copy_disks.add_disks, location, snapshot.container)
@@ -485,7 +488,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         self._containers.inspect(node)
 
     async def _restore_attached(self) -> list[str]:
-        """Restart borrowed containers that are down and remove the run's data from them. Return a message for each failure."""
+        """Restart the borrowed containers that a fault stopped, and remove the run's data. Return a message for each failure."""
         if not self.spec.attach.is_borrowed or self._nodes is None:
             await self._report_broken_containers()
             return []
@@ -500,7 +503,8 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             problems += await run_data.tidy_cluster(self.spec, self)
         if self._baseline is not None:
             skipped = {node.name for node in self.nodes if self._nodes.is_stopped(node)} | self.finished
-            for fields in await self._in_thread(self._baseline.describe_changes, self.serves, skipped, self.spec.logs):
+            own_exits = await self._in_thread(self._nodes.list_own_exits, self.nodes)
+            for fields in await self._in_thread(self._baseline.describe_changes, self.serves, skipped, self.spec.logs, own_exits):
                 self.spec.emit("left-behind", fields)
         await health_report
         return problems

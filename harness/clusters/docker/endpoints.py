@@ -11,7 +11,8 @@ this process are diverted to the forwarder too. A copy's servers may announce th
 connects to nothing but the copy and its own relays.
 
 If nodes may swap addresses, a kept address could lead to another node. Clients are then given the forwarder's addresses, each of which
-stands for one node. Their connections are diverted to the container's present address where that is safe.
+stands for one node. Their connections are diverted to the container's present address where that is safe. The same goes for another process
+that cannot be diverted, such as the client relay, if a stranger may take a node's address.
 """
 
 from __future__ import annotations
@@ -72,6 +73,11 @@ class Endpoints:
         """Give out only endpoints that follow their node to another address."""
         with self._lock:
             self._expects_moves = True
+            self._start_diverting()
+
+    def guard_addresses(self) -> None:
+        """Divert from now on, and not only once the exit of a node has been seen."""
+        with self._lock:
             self._start_diverting()
 
     def follow(self, node: str, snapshot: ContainerSnapshot) -> None:
@@ -151,7 +157,9 @@ class Endpoints:
         return forwarded
 
     def _get_direct_address(self, node: str, port: int) -> str:
-        return "" if self.routes.get((node, port)) == Route(FORWARDER) else self._proven.get(node, "")
+        if self.routes.get((node, port)) == Route(FORWARDER) or self._has_lost_address(node):
+            return ""
+        return self._proven.get(node, "")
 
     def describe(self) -> dict[str, str]:
         """Return node -> a description of how its ports are reached."""
@@ -182,9 +190,9 @@ class Endpoints:
     def _start_diverting(self) -> None:
         if self._diversion is None:
             self._diversion = contextlib.ExitStack()
-            self._diversion.enter_context(divert_connections(self._divert))
+            self._diversion.enter_context(divert_connections(self.divert))
 
-    def _divert(self, host: str, port: int) -> tuple[str, int]:
+    def divert(self, host: str, port: int) -> tuple[str, int]:
         """Return where a connection to this host must go instead. Raise OSError if it is meant for a container that is no node."""
         if destination := self._forwarded.get((host, port)):  # a client may have kept it from a time when the node was down
             self._refuse_if_ended(destination[0])
@@ -202,10 +210,16 @@ class Endpoints:
         return host, port
 
     def _refuse_if_ended(self, node: str) -> None:
-        """On a busy machine, another container may have taken a node's address before the Engine's event of the exit is read."""
-        snapshot, address = self._snapshots[node], self._proven.get(node)  # during `follow`, the snapshot is newer than the address
-        if address and not self._owns_network and (address != snapshot.address or has_ended(snapshot)):
+        if self._has_lost_address(node):
             raise ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
+
+    def _has_lost_address(self, node: str) -> bool:
+        """Return whether a node has ended since it was last followed. Another container may have its address by now."""
+        address = self._proven.get(node)
+        if not address or self._owns_network:
+            return False
+        snapshot = self._snapshots[node]  # during `follow`, it is newer than the address
+        return address != snapshot.address or has_ended(snapshot)
 
     def _leads_to_copy(self, host: str) -> bool:
         """Return True for an address behind one of the copy's bridges, such as a virtual IP. A bridge's own address is the host's."""

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, cast
 
 import msgspec
@@ -18,10 +19,14 @@ from splitbrain.harness.clusters.docker.copies.recreator import CopyRecreator
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.exit_reports import ExitReports
 from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit, inspect_exit
+from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
 from splitbrain.harness.clusters.docker.lasting_changes import Baseline
 from splitbrain.harness.clusters.docker.project_health import ProjectHealth
 from splitbrain.harness.clusters.docker.roster import ChangingCluster, Roster
+from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces
 from splitbrain.harness.clusters.docker.site import DockerSite
+from splitbrain.harness.clusters.docker.stop_claims import StopClaims
+from splitbrain.harness.clusters.docker.taken_addresses import TakenAddresses
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.cluster import (
     ClusterDefaults,
@@ -39,9 +44,11 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
     nodes: Sequence[Node]
     _exit_reports: ExitReports
     _other_runs: OtherRuns
+    _shared_namespaces: NodeSharedNamespaces
     _engine: Engine | None = None
     _loop: asyncio.AbstractEventLoop | None = None
     _baseline: Baseline | None = None  # only of borrowed containers
+    _taken_addresses: TakenAddresses | None = None  # likewise
     _roster: Roster | None = None  # only of attached containers
     _health: ProjectHealth | None = None  # likewise
     _copy_editor: CopyEditor | None = None
@@ -49,9 +56,16 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
     _copy_mover: CopyMover | None = None
     _admitted: Sequence[Node] = ()
 
-    def _start_following(self) -> None:
+    def _start_following(self, renew_faults: Callable[[str], None]) -> None:
+        """Begin to follow attached containers. `renew_faults` tells the fault agent where a node is now."""
         engine, cluster = self._connected_engine, cast(ChangingCluster, self)
         self._roster = Roster(engine, cluster, self._containers, self._exit_reports)
+        if self.spec.attach.is_borrowed:
+            assert self._endpoints is not None
+            self._containers.claims = StopClaims(engine, self.run_id, self.spec.owner_pid)
+            self._taken_addresses = TakenAddresses(engine)
+            self._containers.events.on_addresses_change = partial(self._spare_successors, renew_faults)
+            self._endpoints.guard_addresses()
         if self.spec.attach.copy is not None:
             self.editor = self._copy_editor = CopyEditor(engine, self.spec.attach.copy, cluster, self._containers, self._roster)
             self.mover = self._copy_mover = CopyMover(engine, cluster, self._containers)
@@ -62,8 +76,40 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
                 copy, exits = self.spec.attach.copy, self._exit_reports
                 self.applier = CopyApplier(engine, copy, cluster, self._containers, self._roster, exits, self._leave_down)
 
+    def _on_snapshot(self, node: str, snapshot: ContainerSnapshot) -> None:
+        assert self._endpoints is not None
+        self._endpoints.follow(node, snapshot)
+        if self._taken_addresses is not None:
+            self._taken_addresses.follow(self._node(node).label, snapshot)
+
+    def _is_displaced(self, node: str) -> bool:
+        """Return whether a borrowed node is down, and another container has its address. This may block."""
+        return self._taken_addresses is not None and self._taken_addresses.is_displaced(self._node(node).label)
+
+    def _spare_successors(self, renew_faults: Callable[[str], None]) -> None:
+        """Lift the faults from the addresses that other containers have taken over. Called in the events thread."""
+        for node in self.nodes:
+            with contextlib.suppress(SplitbrainError):
+                if self._is_displaced(node.name):
+                    renew_faults(node.name)
+
     def _leave_down(self, node: str) -> None:
         self.finished |= {node}  # so that no heal starts it
+
+    def explain_ban(self, effect: str) -> str:
+        """Return why an orchestrator's containers rule out this effect, or ""."""
+        return self._baseline.explain_ban(effect) if self._baseline is not None else ""
+
+    async def allow_exits(self, token: str, nodes: Sequence[str]) -> None:
+        """Record that a fault may end these nodes, and with them those that share their namespaces."""
+        if (claims := self._containers.claims) is not None:
+            dependents, _ = self._shared_namespaces.fall_with(nodes)
+            await asyncio.to_thread(claims.allow_exits, token, [self._node(name).label for name in (*nodes, *dependents)])
+
+    async def end_exits(self, token: str) -> None:
+        """Record that later exits are no longer this fault's."""
+        if self._nodes is not None and self._nodes.claims is not None:
+            await asyncio.to_thread(self._nodes.claims.end_exits, token)
 
     def follow_changes(self, basis: Basis) -> contextlib.AbstractAsyncContextManager[None]:
         """Return a context at whose end the nodes are compared with the attached containers."""
@@ -112,7 +158,8 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
             self.spec.emit("untested", {"says": f"the containers' health after the run is unknown: {error.seen}"})
             return
         for container, problem in broken.items():
-            self.spec.emit("left-broken", {"container": container, "problem": problem, "says": f"{container} {problem}"})
+            fields = {"container": container, "problem": problem, "says": f"{container} {problem}"}
+            self.spec.emit("left-broken", {**fields, "is_borrowed": self.spec.attach.is_borrowed})
 
     def _take_on(self, node: Node) -> None:
         engine = self._connected_engine
@@ -147,10 +194,17 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
         _, closed_s = self._containers.find_lifetime(node)
         ending = inspect_exit(self._connected_engine, self._containers.container(self._node(node)), closed_s)
         why_early = self._containers.explain_early_exit(self._node(node))
-        if exit_event.kind != "unexpected-exit" or not why_early:
+        if exit_event.kind != "unexpected-exit" or not why_early or not (ending.get("restarts") or self._owes_start(node)):
             self._exit_reports.report(exit_event.kind, {"node": node, "code": code, "says": exit_event.says, **ending})
         elif not ending.get("restarts"):
             self._start_again(self._node(node), why_early)
+
+    def _owes_start(self, node: str) -> bool:
+        """Return whether the run may start a server that has given up its start. A borrowed one must have been stopped by a fault."""
+        claims = self._containers.claims
+        with contextlib.suppress(SplitbrainError):
+            return claims is None or claims.extend(self._node(node).label)
+        return False
 
     def _start_again(self, node: Node, why: str) -> None:
         """Do what an operator or a restart policy would do for a server that gave up its start by design, and warn about it."""

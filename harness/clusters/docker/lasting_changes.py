@@ -24,6 +24,9 @@ from splitbrain.harness.clusters.attached.restart_risks import (
 from splitbrain.harness.clusters.docker.address_restore import describe_address_change, read_addresses
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import read_listening_ports
+from splitbrain.harness.clusters.docker.orchestrators import explain_ban, find_orchestrator
+from splitbrain.harness.clusters.docker.states import STABLE_AFTER_S
+from splitbrain.harness.clusters.docker.stop_claims import describe_own_exit
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util.deadlines import Deadline
@@ -53,26 +56,35 @@ class Baseline:
 
     def list_warnings(self) -> list[str]:
         """Describe what restarting the containers would break or change."""
-        risks = [assess_restart(self._names[node], inspected) for node, inspected in self._before.items()]
+        risks = [
+            assess_restart(self._names[node], inspected) for node, inspected in self._before.items() if not find_orchestrator(inspected)
+        ]
         return [text for each in risks for text in (each.breaks, *each.changes) if text]
+
+    def explain_ban(self, effect: str) -> str:
+        """Return why an orchestrator's containers rule out this effect, or ""."""
+        return explain_ban(effect, list(self._before.values()))
 
     def refuse_deletion(self, nodes: Sequence[str]) -> None:
         """Raise Unsupported if stopping these nodes would make Docker delete a container."""
         if doomed := [self._names[node] for node in nodes if is_auto_removed(self._before[node])]:
             raise Unsupported(f"Docker would delete {', '.join(doomed)}, started with --rm; to test restarts, start it without --rm")
 
-    def describe_changes(self, serves: Mapping[str, bool], skipped: Collection[str], logs: Path) -> list[dict[str, str]]:
+    def describe_changes(
+        self, serves: Mapping[str, bool], skipped: Collection[str], logs: Path, own_exits: Collection[str] = ()
+    ) -> list[dict[str, str]]:
         """Return the fields of a `left-behind` event for each lasting change.
 
         `serves` holds the target's answer for the nodes that it checked; other restarted nodes must listen on a port again. `skipped` holds
-        finished jobs and containers that their owner stopped.
+        finished jobs and containers that their owner stopped, and `own_exits` the nodes that are down although no fault stopped them.
         """
         with self._engine.translate_errors("inspecting the containers"):
             deadline = Deadline(LISTEN_TIMEOUT_S)
             while True:
                 current = {node: inspected for node, inspected in self._inspect().items() if node not in skipped}
-                silent = self._find_silent({node: inspected for node, inspected in current.items() if node not in serves})
-                if not silent or not deadline.left():
+                silent = self._find_silent({node: each for node, each in current.items() if node not in serves and node not in own_exits})
+                is_unsettled = any(self._has_just_started(current[node]) for node in current if not serves.get(node, True))
+                if not (silent or is_unsettled) or not deadline.left():
                     break
                 time.sleep(POLL_INTERVAL_S)
         down = {node: "is not serving" for node, is_serving in serves.items() if not is_serving} | silent
@@ -81,15 +93,23 @@ class Baseline:
             name, before = self._names[node], self._before[node]
             why, addresses = down.get(node), describe_address_change(read_addresses(before), read_addresses(inspected))
             is_running = inspected["State"]["Running"] and not inspected["State"].get("Restarting")
-            state = "is running, but not ready" if is_running and node in serves else f"is still down (it {why})"
+            cause = why if is_running else f"exited with code {inspected['State']['ExitCode']} after its restart"
+            state = "is running, but not ready" if is_running and node in serves else f"is still down (it {cause})"
+            failure = why and f"{name} {state}{quote_log(logs, node)}; to repair it, {suggest_repair(name, inspected)}"
             changes = {
-                "down": why and f"{name} {state}{quote_log(logs, node)}; to repair it, {suggest_repair(name, inspected)}",
+                "down": describe_own_exit(name, inspected) if node in own_exits else failure,
                 "added": f"{name} stays, since a command of the schedule added it" if node in self._added else "",
                 "port": describe_moved_ports(name, read_host_ports(before), read_host_ports(inspected)),
                 "address": addresses and f"{name} has {addresses}; restart the programs that cached its old address",
             }
             events += [{"node": node, "what": what, "says": message} for what, message in changes.items() if message]
         return events
+
+    def _has_just_started(self, inspected: Inspected) -> bool:
+        """Return whether a container runs, but for so short a time that its start may still fail."""
+        state = inspected["State"]
+        is_running = state["Running"] and not state.get("Restarting")
+        return bool(is_running) and time.time() - self._engine.to_local_time(state["StartedAt"]) < STABLE_AFTER_S
 
     def _inspect(self) -> dict[str, Inspected]:
         """Inspect the containers, omitting those that their owner has removed."""

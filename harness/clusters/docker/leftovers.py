@@ -26,6 +26,7 @@ from splitbrain.harness.clusters.docker.helper import run_once
 from splitbrain.harness.clusters.docker.images import AGENT, BASE, helper_tag
 from splitbrain.harness.clusters.docker.inspector import Inspector
 from splitbrain.harness.clusters.docker.leftover_data import remove_leftover_data
+from splitbrain.harness.clusters.docker.stop_claims import RECORD_ROLE
 from splitbrain.harness.clusters.docker.volumes import find_helper_image
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, format_error
 from splitbrain.harness.core.protocols.cluster import Diagnosis, Say
@@ -121,7 +122,7 @@ def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int
         remove_private_folder(runs.get(run, ()))
         removed_now, problems = remove_run(engine, run)  # first the helper, which heals if it is still alive
         # Only a run with attached containers, a table or a record can have left effects outside its own objects.
-        if attached or run in runs_with_tables or any(labels.get(ROLE) == docker_record.RECORD_ROLE for labels in runs.get(run, ())):
+        if attached or run in runs_with_tables or any(labels.get(ROLE) == RECORD_ROLE for labels in runs.get(run, ())):
             started, undone, not_undone, notes = _undo(engine, run, attached)
             removed_now, problems = removed_now + len(undone), problems + not_undone
             for message in notes:

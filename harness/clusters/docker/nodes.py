@@ -24,6 +24,7 @@ from splitbrain.harness.clusters.docker.images import helper_tag
 from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot, Inspector
 from splitbrain.harness.clusters.docker.logs.files import LogFiles
 from splitbrain.harness.clusters.docker.logs.service_log import ServiceLog
+from splitbrain.harness.clusters.docker.stop_claims import StopClaims
 from splitbrain.harness.clusters.docker.watch import EventWatcher
 from splitbrain.harness.core.errors import LostError, SetupError
 from splitbrain.harness.core.protocols.cluster import Completed
@@ -34,11 +35,17 @@ KILL_TIMEOUT_S, LAST_OUTPUT_TIMEOUT_S, POLL_INTERVAL_S, STATE_UPDATE_TIMEOUT_S =
 MAX_SHUTDOWN_S = 60.0  # an older line is not the reason for an exit
 REMOVED = "its container was removed from outside the run"
 STOPPED = "its container was stopped with `docker stop`, so it stays down"
+NOT_OURS = "no fault has stopped its container, so it stays down"
 UnexpectedExit = Callable[[str, int, str], None]  # node, exit code, last output; called in the events thread
 
 
 class NodeContainers:
-    """The containers of a run's nodes. `made` is None if the run attached to them; `service` supplies the files of created ones."""
+    """The containers of a run's nodes. `made` is None if the run attached to them; `service` supplies the files of created ones.
+
+    Borrowed containers have `claims`, and are started only if a fault has stopped them.
+    """
+
+    claims: StopClaims | None = None
 
     def __init__(
         self,
@@ -160,6 +167,8 @@ class NodeContainers:
             raise SetupError(f"{node.name} could not be started: {REMOVED}", "", f"recreate the container {self.container(node)}")
         if node.name in self._stopped_externally:
             raise SetupError(f"{node.name} could not be started: {STOPPED}", "", f"docker start {self.container(node)}")
+        if not self._may_start(node):
+            raise SetupError(f"{node.name} was not started: {NOT_OURS}", "", f"docker logs {self.container(node)}")
         with self._engine.translate_errors(f"starting {node.name}"):
             try:
                 if snapshot.paused:
@@ -179,13 +188,26 @@ class NodeContainers:
                 raise SetupError(f"{node.name} could not be started: {format_api_error(error)}", "", hint) from error
         self.inspect(node)
 
+    def _may_start(self, node: Node) -> bool:
+        return self.claims is None or self.claims.take_over(node.label)
+
+    def list_own_exits(self, nodes: Sequence[Node]) -> list[str]:
+        """Return those of these nodes that are down, although no fault has stopped them."""
+        return [node.name for node in nodes if not self._may_start(node)]
+
+    def claim_stops(self, nodes: Sequence[Node]) -> None:
+        """Record that the run is about to end these containers. One may die with another, so name all before the first signal."""
+        if self.claims is not None:
+            self.claims.claim_stops(node.label for node in nodes)
+
     def start_all(self, nodes: Sequence[Node], labels: Mapping[str, str]) -> dict[str, Exception]:
         """Start these nodes, attached ones at their previous addresses. Return node -> error for those that do not start."""
         by_name = {node.name: node for node in nodes}
         # Only attached containers that are down need their addresses restored. Created ones have fixed addresses.
         wanted: dict[str, Sequence[NetworkAddresses]] = dict.fromkeys(by_name, ())
         if self._created is None:
-            wanted |= {node.name: snapshot.came_from for node in nodes if not (snapshot := self.inspect(node)).running}
+            snapshots = {node.name: self.inspect(node) for node in nodes if self._may_start(node)}
+            wanted |= {name: snapshot.came_from for name, snapshot in snapshots.items() if not snapshot.running}
         with self._starting, self._engine.translate_errors("starting containers"):
             self._held_down.difference_update(by_name)
             return AddressRestorer(self._engine, labels, helper_tag()).start(wanted, lambda name: self.start(by_name[name]))
@@ -213,12 +235,13 @@ class NodeContainers:
                 self._held_down.add(node.name)
 
     def restore(self, nodes: Sequence[Node], labels: Mapping[str, str]) -> tuple[list[str], dict[str, str]]:
-        """Start the nodes that are down, unless their owner removed or stopped them.
+        """Start the nodes that a fault has stopped, unless their owner has removed or stopped them since.
 
         Return the error messages, and node -> a description of its changed address.
         """
         try:
-            restartable = [node for node in nodes if self.inspect(node).detail != REMOVED and not self.is_stopped(node)]
+            present = [node for node in nodes if self.inspect(node).detail != REMOVED]
+            restartable = [node for node in present if not self.is_stopped(node) and self._may_start(node)]
             failed = self.start_all(restartable, labels)
         except SetupError as error:
             return [f"containers may still be down: {error.seen}"], {}
@@ -359,6 +382,9 @@ class NodeContainers:
     def _handle_down(self, name: str) -> None:
         """Inspect the node at once, and those that share its network, since another container may get their address now."""
         self._refresh(name)
+        if not self._closing:
+            with contextlib.suppress(SetupError, LostError):
+                self._may_start(self._by_name[name])  # another run may have stopped it, and may end before it starts it
         owner = self.snapshots.get(name)
         identities = {self.container(self._by_name[name]), owner.container if owner else None}
         for guest, snapshot in list(self.snapshots.items()):

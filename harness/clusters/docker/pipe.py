@@ -2,7 +2,7 @@
 
 The fault backend starts an agent as a command. This is that command for Docker, and it does not need the `docker` program. When this
 process exits for any reason, Docker closes the container's stdin; the agent then heals and exits, and its container removes itself. If
-stdin closed because the harness was killed, this process also restarts attached containers that are down.
+stdin closed because the harness was killed, this process also restarts the attached containers that its faults stopped.
 
 It runs with `python -P`, so that no local module named `docker` can shadow the SDK.
 """

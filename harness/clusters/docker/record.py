@@ -7,8 +7,8 @@ Invariant: the record is written before the first fault and removed only when no
 rather than a list of changes, so restoring is idempotent and any process may do it: the run's pipe process, or `splitbrain heal`.
 
 For example, a run records {redis_1: 172.18.0.2, redis_2: 172.18.0.3}, a fault kills redis_2, and the harness gets a kill -9.
-`restore_containers` finds redis_2 down and starts it at 172.18.0.3. Had its owner run `docker stop redis_2`, Docker's event log would show
-that, and it would stay down.
+`restore_containers` finds redis_2 down, and the run's claim on that exit (`stop_claims.py`), and starts it at 172.18.0.3. Had it exited by
+itself, or had its owner run `docker stop redis_2`, it would stay down.
 """
 
 from __future__ import annotations
@@ -25,8 +25,9 @@ from docker.errors import APIError, NotFound
 from splitbrain.harness.clusters.attached.restart_risks import describe_moved_ports, explain_failing_start, read_host_ports, suggest_repair
 from splitbrain.harness.clusters.docker.address_restore import AddressRestorer, NetworkAddresses, describe_address_change, read_addresses
 from splitbrain.harness.clusters.docker.engine import ATTACHED, LABEL, ROLE, RUN, Engine, format_api_error, run_labels
+from splitbrain.harness.clusters.docker.stop_claims import RECORD_ROLE, claim_any_exit, describe_own_exit, is_claimed
 
-RECORD_ROLE, CONTAINERS_LABEL, PORTS_LABEL = "record", f"{LABEL}.found", f"{LABEL}.ports"
+CONTAINERS_LABEL, PORTS_LABEL = f"{LABEL}.found", f"{LABEL}.ports"
 HALTED_LABEL, KILL_TIMEOUT_S = f"{LABEL}.halted", 30
 PROJECTS_LABEL = f"{LABEL}.projects"  # by which `heal --compose` finds the record after the containers are gone
 
@@ -80,7 +81,7 @@ def record_halt(engine: Engine, run_id: str, owner_pid: int, name: str) -> Itera
     `restore_containers` kills such a container if it is paused: its files may have been replaced, so it must not resume.
     """
     with engine.translate_errors(f"recording the state of {name}"):
-        volume = write_record(engine, run_id, owner_pid, [name], {HALTED_LABEL: name}, f"-{name}")
+        volume = write_record(engine, run_id, owner_pid, [name], {HALTED_LABEL: name, **claim_any_exit([name])}, f"-{name}")
     yield
     with engine.translate_errors(f"removing the record of {name}"):
         engine.api.remove_volume(volume)
@@ -108,7 +109,7 @@ def is_record(volume: Mapping[str, Any]) -> bool:
 
 
 def restore_containers(engine: Engine, run_id: str, names: Collection[str], image: str) -> RestoreResult:
-    """Restart a dead run's containers that were running when it attached, at their previous addresses.
+    """Restart the containers that a dead run's faults have stopped, at their previous addresses.
 
     `image` is the helper image, which placeholder containers use.
     """
@@ -121,7 +122,9 @@ def restore_containers(engine: Engine, run_id: str, names: Collection[str], imag
         ports |= json.loads(volume["Labels"].get(PORTS_LABEL, "{}"))
         if (halted := volume["Labels"].get(HALTED_LABEL)) in names:
             _kill_if_paused(engine, halted)
-    down = {name: recorded for name, recorded in recorded_containers.items() if name in names and _is_down(engine, name, result)}
+    down = {
+        name: recorded for name, recorded in recorded_containers.items() if name in names and _needs_start(engine, run_id, name, result)
+    }
     restorer = AddressRestorer(engine, run_labels(run_id, 0, "holds"), image)
     failed = restorer.start(
         {name: recorded.homes for name, recorded in down.items()}, lambda name: _start(engine, name, down[name], result)
@@ -151,15 +154,19 @@ def _kill_if_paused(engine: Engine, name: str) -> None:
             engine.api.wait(name, timeout=KILL_TIMEOUT_S)
 
 
-def _is_down(engine: Engine, name: str, result: RestoreResult) -> bool:
+def _needs_start(engine: Engine, run_id: str, name: str, result: RestoreResult) -> bool:
+    """Return whether a fault keeps a container down. If something else does, add a note to the result."""
     try:
-        state = engine.api.inspect_container(name)["State"]
+        inspected = engine.api.inspect_container(name)
     except NotFound:  # removed by its owner since
         return False
-    if state["Running"]:
+    if inspected["State"]["Running"]:
         return False
-    if was_stopped_by_user(engine, name, state):
+    if was_stopped_by_user(engine, name, inspected["State"]):
         result.notes.append(f"{name} stays down: it was stopped by `docker stop`, not by the run")
+        return False
+    if not is_claimed(engine, run_id, name, inspected):
+        result.notes.append(describe_own_exit(name, inspected))
         return False
     return True
 

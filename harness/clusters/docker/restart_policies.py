@@ -18,6 +18,7 @@ from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.starting import list_dependencies
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import inspect_containers
+from splitbrain.harness.clusters.docker.orchestrators import find_orchestrator
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.restarts import Host, HostedContainer, read_restart_policy
@@ -38,7 +39,10 @@ def read_host(engine: Engine, cluster: Cluster, copy: Copy | None) -> Host:
         for name in names:
             with contextlib.suppress(NotFound):
                 node = nodes.get(name, "")
-                container = _describe(engine, engine.api.inspect_container(name), services)
+                inspection = engine.api.inspect_container(name)
+                if find_orchestrator(inspection) is not None:  # it has no policy of Docker's, and must not get one
+                    continue
+                container = _describe(engine, inspection, services)
                 containers[name] = replace(container, node=node, is_tested=node in tested, is_front=node in fronts)
         fails_at_power_cut = not engine.is_podman and _parse_version(engine.api.version()["Version"]) >= FAILS_AT_POWER_CUT_SINCE
     jobs = _list_jobs(copy, services) if copy is not None else set()

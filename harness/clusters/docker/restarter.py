@@ -88,6 +88,7 @@ class DockerRestarter:
         snapshot = await asyncio.to_thread(self._containers.inspect, node)
         if not snapshot.running or not snapshot.pid:
             return f"{node.name} has no running process"
+        await asyncio.to_thread(self._containers.claim_stops, [node])
         self._containers.count_signals(node, snapshot, 1)
         try:
             await self._backend.ask("crash", pid=snapshot.pid)

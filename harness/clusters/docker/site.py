@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from splitbrain.harness.clusters.clients.connect_gate import Route
 from splitbrain.harness.clusters.docker import images
 from splitbrain.harness.clusters.docker.created import CreatedContainers
 from splitbrain.harness.clusters.docker.endpoints import Endpoints
@@ -37,6 +38,18 @@ class DockerSite:
         """Return where clients reach this port: at the container's address, or through the forwarder."""
         assert self._endpoints is not None
         return self._endpoints.endpoint(node.name, port)
+
+    def pin_endpoints(self) -> None:
+        """From now on, give out only endpoints that never lead to a container which has taken a borrowed node's address."""
+        assert self._endpoints is not None
+        if self.spec.attach.is_borrowed:
+            self._endpoints.expect_moves()
+
+    @property
+    def divert(self) -> Route | None:
+        """What says where another process's connection to a borrowed node must go; None if the nodes are the run's own."""
+        assert self._endpoints is not None
+        return self._endpoints.divert if self.spec.attach.is_borrowed else None
 
     def count_arrivals(self) -> int | None:
         """Return a number that changes with each packet for a node, or None if it is unknown."""

@@ -254,6 +254,10 @@ class ClusterDefaults(Defaults, Protocol):
         """Return a context for a user's command. At its end, the cluster follows what the command has done to its nodes."""
         return nullcontext()
 
+    async def allow_exits(self, token: str, nodes: Sequence[str]) -> None:
+        """Take note that a fault may end these nodes. Borrowed ones are started again only after such an exit, or after a kill."""
+        return
+
     async def release_addresses(self, nodes: Sequence[str]) -> None:
         """Let these nodes have any address at their next start, and keep that. `addresses.py` says what the calling fault must declare."""
         return
@@ -365,6 +369,7 @@ class NodeLocation(NamedTuple):
     published  (address, protocol, port) of the host that lead to it; the address is "" if the agent cannot know it (Docker Desktop)
     disks      in a Compose copy, instead of `disk` and `device`: mount point -> device for each disk that is the node's alone
     no_disk    mount point -> why that writable mount is not among `disks`
+    displaced  it is down, and another container has taken its address, which no fault may affect
     """
 
     pids: Sequence[int]
@@ -382,6 +387,7 @@ class NodeLocation(NamedTuple):
     published: Sequence[tuple[str, str, int]] = ()
     disks: Mapping[str, str] | None = None
     no_disk: Mapping[str, str] = {}
+    displaced: bool = False
 
 
 class LinkDefaults(Defaults, Protocol):
@@ -453,6 +459,18 @@ class HostDefaults(Defaults, Protocol):
     def fall_with(self, nodes: Sequence[str]) -> tuple[Mapping[str, str], Mapping[str, str]]:
         """Return the other nodes, and the other containers, that stop with these nodes, each with the reason."""
         return {}, {}
+
+    def explain_ban(self, effect: str) -> str:
+        """Return why this effect must not be injected, whatever mechanism there is for it; "" if it may."""
+        return ""
+
+    async def allow_exits(self, token: str, nodes: Sequence[str]) -> None:
+        """Take note that a fault may end these nodes, until `end_exits`."""
+        return
+
+    async def end_exits(self, token: str) -> None:
+        """Take note that a fault is undone."""
+        return
 
     async def whose(self, nodes: Sequence[str]) -> Mapping[str, Any]:
         """Return node -> its folders (ownership.py), if they may belong to someone else."""

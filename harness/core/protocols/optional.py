@@ -32,6 +32,11 @@ class SiteDefaults(Protocol):
     endpoint: Callable[[Any, int], tuple[str, int]]
     own_options: Mapping[str, Mapping[str, Any]] = {}  # node -> those of its options that differ from the target's
     redirect: Callable[[str, int], tuple[str, int] | None] | None = None  # (host, port) -> the relay's address, if it is a server's
+    divert: Callable[[str, int], tuple[str, int]] | None = None  # likewise -> where it must go, if strangers may take nodes' addresses
+
+    def pin_endpoints(self) -> None:
+        """From now on, give out only endpoints that another process may keep: they never lead to a stranger."""
+        return
 
     def named_endpoint(self, node: Any, port: int) -> tuple[str, int]:
         """Return the endpoint under the name that the user gave it."""

@@ -16,7 +16,8 @@ from typing import Protocol, runtime_checkable
 
 from splitbrain.harness.clusters.clients.original_addresses import OriginalAddresses, guard_original
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.cluster import Say
+from splitbrain.harness.core.protocols.addresses import MOVING_ADDRESSES
+from splitbrain.harness.core.protocols.cluster import Attach, Say
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.target_loading import load_target_class
@@ -41,6 +42,11 @@ def has_own_clients(target: str) -> bool:
     """Return whether the clients of this target may connect without Python's sockets."""
     cls = load_target_class(target)
     return bool(find_unconfined_library(cls)) or issubclass(cls, RunsPrograms)
+
+
+def list_client_needs(target: Target, attach: Attach) -> set[str]:
+    """Return that a library which cannot be diverted needs endpoints that follow their nodes, if a stranger may take their addresses."""
+    return {MOVING_ADDRESSES} if attach.is_borrowed and find_unconfined_library(type(target)) else set()
 
 
 @contextlib.contextmanager

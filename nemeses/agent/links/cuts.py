@@ -245,7 +245,12 @@ class Cuts:
             self._faults[token] = cut._replace(links=[self._updated(link, cut) for link in cut.links])
 
     def _updated(self, link: Link, cut: Cut) -> Link:
-        """Return the link with its nodes' current selectors, carrying its drop count over. A node that is down keeps its old ones."""
+        """Return the link with its nodes' current selectors, carrying its drop count over.
+
+        A node that is down keeps its old ones, until another container takes its address.
+        """
+        if any(self._topology.places[node].get("displaced") for node in link.nodes):
+            return link._replace(addresses=(), paths=(), others=(), former=tuple(dict.fromkeys((*link.former, *link.selectors))))
         new_link = self._build_link(*link.nodes)
         if new_link.why_not and not new_link.is_apart:
             self.watch.report(link.nodes, new_link.why_not)
