@@ -85,6 +85,7 @@ def get_address(container):
 def send(address, word):
     with contextlib.suppress(OSError), socket.create_connection(address, 2) as connection:
         connection.sendall(word)
+        connection.recv(1)  # the relay serves only callers that are still there
 
 
 async def test_a_container_that_exits_by_itself_stays_down_and_is_named(tmp_path, client, start):
