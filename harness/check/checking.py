@@ -166,7 +166,8 @@ def check_case(case: Case, request: CheckRequest) -> Results:
         from splitbrain.harness.check.restarts.left_broken import check_left_broken
         from splitbrain.harness.check.restarts.stays_down import check_reboots
 
-        verdicts |= check_missing_ids(history) | check_reboots(context) | check_left_broken(context.events)
+        verdicts |= check_missing_ids(history) | check_reboots(context)
+        verdicts = check_left_broken(context.events) | verdicts  # first, since it may explain the other doubts
         verdicts = judge_applied_change(context.events, verdicts)
     verdicts = discard_if_load_strayed(verdicts, context.events)
     # From here on, the steps only explain the verdict. If one fails, that becomes a note.

@@ -132,7 +132,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
                 self._created.devices = dict(self.volumes.get("devices", {}))
                 self._created.links = dict(self.volumes.get("links", {}))
             await traced.open_tracer(self.plane.points, self.spec, self._created)
-        callbacks = (self._on_exit, self._on_start, self._on_stop, self._other_runs.on_signal, self._on_snapshot)
+        callbacks = (self._on_exit, self._on_start, self._on_stop, self._on_signal, self._on_snapshot)
         self._nodes = NodeContainers(engine, self.nodes, self._created, self._service, self.spec.logs, *callbacks)
         if self.spec.attach:
             self._start_following(self._on_start)
@@ -214,8 +214,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
     async def status(self, node: str) -> Status:
         """Return the state of the node's container."""
         snapshot, pids = await self._in_thread(self._containers.inspect_with_pids, self._node(node))
-        message = self._containers.describe_new_address(self._node(node))
-        return Status(snapshot.running, pids, snapshot.exit_code, snapshot.detail, {"moved": message} if message else {})
+        return Status(snapshot.running, pids, snapshot.exit_code, snapshot.detail, self._containers.describe_start(self._node(node)))
 
     async def place(self, node: str) -> NodeLocation:
         """Return the node's current processes, namespaces and addresses."""

@@ -177,6 +177,13 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
     def _node(self, name: str) -> Node:
         return next(node for node in (*self.nodes, *self.former_nodes, *self._admitted) if node.name == name)
 
+    def _on_signal(self, node: str) -> None:
+        """Take note of a signal from outside. During a command of the schedule, it is part of that fault. Called in the events thread."""
+        self._other_runs.on_signal(node)
+        if (claims := self._containers.claims) is not None and self._roster is not None and self._roster.is_in_command:
+            with contextlib.suppress(SplitbrainError):
+                claims.claim_exit(self._node(node).label)
+
     def _on_stop(self, node: str) -> None:
         """Report a user's `docker stop`, which is not a finding and is not undone. Called in the events thread."""
         description = f"{self._node(node).label or node} was stopped with `docker stop`; it stays down"

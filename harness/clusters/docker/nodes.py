@@ -12,6 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
 from docker.errors import APIError, NotFound
 
@@ -76,6 +77,7 @@ class NodeContainers:
         self._signals_lock = threading.Lock()
         self._stopped_externally: set[str] = set()  # nodes that were stopped from outside
         self._held_down: set[str] = set()  # nodes that the run has killed or stopped, and not started since
+        self._left_down: dict[str, str] = {}  # node -> the start after which it exited by itself, and so was not started again
         self._starting = threading.RLock()
         self.snapshots: dict[str, ContainerSnapshot] = {}  # last seen state; start events update the addresses
 
@@ -168,6 +170,7 @@ class NodeContainers:
         if node.name in self._stopped_externally:
             raise SetupError(f"{node.name} could not be started: {STOPPED}", "", f"docker start {self.container(node)}")
         if not self._may_start(node):
+            self._left_down[node.name] = snapshot.started
             raise SetupError(f"{node.name} was not started: {NOT_OURS}", "", f"docker logs {self.container(node)}")
         with self._engine.translate_errors(f"starting {node.name}"):
             try:
@@ -262,6 +265,14 @@ class NodeContainers:
     def is_stopped(self, node: Node) -> bool:
         """Return True if the node was stopped from outside the run and has not been started since."""
         return node.name in self._stopped_externally
+
+    def describe_start(self, node: Node) -> dict[str, Any]:
+        """Return what to add to the evidence of a node's start. A heal has not failed if it leaves down what no fault has stopped."""
+        snapshot = self.snapshots[node.name]
+        if not snapshot.running and self._left_down.get(node.name) == snapshot.started:
+            return {"started": False, "in_place": True, "waits_for": "its owner, since no fault has stopped it"}
+        moved = self.describe_new_address(node)
+        return {"moved": moved} if moved else {}
 
     def describe_new_address(self, node: Node) -> str:
         """Describe a container's new address, or return "" if it is unchanged."""

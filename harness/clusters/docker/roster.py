@@ -102,6 +102,11 @@ class Roster:
         self._period: _Period | None = None
         self._strangers: set[str] = set()  # new containers that do not run the target
 
+    @property
+    def is_in_command(self) -> bool:
+        """Whether a user's command may be changing containers now."""
+        return self._period is not None
+
     @contextlib.asynccontextmanager
     async def follow(self, basis: Basis) -> AsyncIterator[None]:
         """Follow what the block does to the containers."""
@@ -128,10 +133,12 @@ class Roster:
             await self._adopt_new(period.basis, period.began)
 
     async def _end_period(self, period: _Period) -> None:
-        self._period = None
         changed = []
         try:
-            await asyncio.to_thread(self._containers.events.catch_up)
+            try:
+                await asyncio.to_thread(self._containers.events.catch_up)
+            finally:
+                self._period = None
             storages = await asyncio.to_thread(self._read_storages)
             for node in list(self._cluster.nodes):
                 change = classify_change(period.before.get(node.name), storages[node.name], node.name not in self._cluster.apart)

@@ -113,10 +113,15 @@ class StopClaims:
 
     def extend(self, name: str) -> bool:
         """Claim the exit of a container that has given up its start, if a fault made that start necessary. Return whether one did."""
-        with self._engine.translate_errors(f"recording the exit of {name}"):
-            for inspected in self._inspect([name] if name in self._lives else []).values():
-                self._claim_life(name, inspected)
+        if name in self._lives:
+            self.claim_exit(name)
         return name in self._lives
+
+    def claim_exit(self, name: str) -> None:
+        """Claim the end of a container's present or last life."""
+        with self._engine.translate_errors(f"recording the exit of {name}"):
+            for inspected in self._inspect([name]).values():
+                self._claim_life(name, inspected)
 
     def _inspect(self, names: Iterable[str]) -> dict[str, Inspected]:
         inspections = {}

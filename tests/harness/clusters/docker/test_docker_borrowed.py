@@ -98,7 +98,7 @@ async def test_a_container_that_exits_by_itself_stays_down_and_is_named(tmp_path
             await asyncio.to_thread(container.wait)
         await cluster.plane.undo("2")
         await cluster.plane.kill("3", ["n3"])
-        await cluster.plane.heal()
+        assert (await cluster.plane.heal())["healed"]
     assert [get_status(each) for each in (killed, limited, own)] == ["running", "running", "exited"]
     reported = {kind: fields for kind, fields in cluster.events if kind in ("left-behind", "left-broken")}
     assert reported["left-broken"]["container"] == own.name and f"docker start {own.name}" in reported["left-behind"]["says"]

@@ -10,6 +10,7 @@ import pytest
 
 from splitbrain.harness.clusters.docker import lasting_changes, record, restart_policies, stop_claims
 from splitbrain.harness.clusters.docker.engine import RUN
+from splitbrain.harness.clusters.docker.followed_nodes import FollowedNodes
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.orchestrators import explain_ban
 from splitbrain.harness.clusters.docker.stop_claims import StopClaims
@@ -196,3 +197,13 @@ def test_a_container_whose_last_start_is_about_to_fail_is_not_called_running(doc
     docker.start("db")
     (change,) = baseline.describe_changes({"n1": False}, (), tmp_path)
     assert "db is still down (it exited with code 1" in change["says"]
+
+
+@pytest.mark.parametrize(("is_in_command", "running"), [(True, ["db", "app"]), (False, ["db"])])
+def test_a_signal_from_outside_is_the_runs_only_during_a_command_of_its_schedule(docker, claims, restore, is_in_command, running):
+    cluster = FollowedNodes()
+    cluster.nodes, cluster._other_runs = NODES, Mock()
+    cluster._nodes, cluster._roster = Mock(claims=claims), Mock(is_in_command=is_in_command)
+    docker.end("app")
+    cluster._on_signal("n2")
+    assert restore() == running
