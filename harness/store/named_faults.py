@@ -11,14 +11,14 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.store.events import read_events
-from splitbrain.harness.store.plan import find_run_folder, read_plan
+from splitbrain.harness.store.plan import ANY_FAULT, find_run_folder, read_plan
 
 
 def list_named_faults(schedule: Mapping[str, Any], path: Path) -> set[str]:
     """Return the faults that a schedule asks for by name. `schedule` has the tables of the file `path`."""
     if isinstance(named := schedule.get("named"), list):
         return set(map(str, named))
-    if schedule.get("drawn"):
+    if schedule.get("drawn") or _has_unknown_author(path):
         return set()
     written = {str(line.get("fault")) for line in schedule.get("line", ())}
     if _is_case_of_search(path):
@@ -29,6 +29,12 @@ def list_named_faults(schedule: Mapping[str, Any], path: Path) -> set[str]:
 def list_withheld_faults(path: Path) -> list[str]:
     """Return the faults that are missing from a recorded schedule because its run left them out to protect data."""
     return sorted(_select_faults_of_run(path, "withheld"))
+
+
+def _has_unknown_author(path: Path) -> bool:
+    """Return whether a run has recorded the schedule, and its plan does not show who chose the faults."""
+    plan_file = path.with_name("plan.toml")
+    return path.name == "schedule.toml" and plan_file.is_file() and ANY_FAULT in read_plan(plan_file, locate=False).chosen_faults
 
 
 def _is_case_of_search(path: Path) -> bool:

@@ -217,6 +217,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
 
 
 UNSTORED_FIELDS = ("admission", "copy", "named_path")
+ANY_FAULT = "*"  # in `chosen_faults`: no fault of the plan counts as named
 STORED_FIELDS = tuple(name for name in Plan.__struct_fields__ if name not in UNSTORED_FIELDS)
 
 
@@ -291,9 +292,12 @@ def plan_from_mapping(mapping: dict[str, Any], source: str) -> Plan:
     if type(given.get("concurrency")) is int:
         given["concurrency"] = str(given["concurrency"])
     try:
-        return msgspec.convert(given, Plan, strict=False)  # a number in quotes is a number
+        plan = msgspec.convert(given, Plan, strict=False)  # a number in quotes is a number
     except msgspec.ValidationError as error:
         raise UsageError(f"{source}: {error}", way_out=f"available keys: {', '.join(STORED_FIELDS)}") from error
+    if "check_memory_mb" in given and "chosen_faults" not in given and plan.is_borrowed and (plan.nemesis or plan.schedule):
+        plan.chosen_faults = [ANY_FAULT]  # that release did not store who chose them
+    return plan
 
 
 def read_plan(path: Path, allow_code: bool = False, *, of_run: bool = False, locate: bool = True) -> Plan:

@@ -27,6 +27,7 @@ from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanis
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, OPTIONAL_POINT_EFFECT, SYNC_CALLS, list_point_effects
 from splitbrain.harness.core.protocols.schedule import EpisodeStage, ScheduleCluster, ScheduleRequest
 from splitbrain.harness.store.named_faults import list_named_faults, list_withheld_faults
+from splitbrain.harness.store.plan import ANY_FAULT
 from splitbrain.nemeses.schedule import blackout
 from splitbrain.nemeses.schedule.client_sides import may_block_clients
 from splitbrain.nemeses.schedule.conditions import required_facts
@@ -118,6 +119,8 @@ class ScheduleDriver:
 
     def _find_named_faults(self, request: ScheduleRequest, nemesis: Sequence[str], path: Path | None) -> set[str]:
         """Return the faults that the user has asked for by name."""
+        if ANY_FAULT in request.chosen:
+            return set()
         if path is None:
             written = {load_fault_class(name)().name for name in nemesis if name not in request.chosen}
             written |= {str(line.get("fault")) for line in request.lines}

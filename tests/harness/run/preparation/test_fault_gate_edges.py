@@ -22,6 +22,7 @@ from splitbrain.harness.run.preflight.fault_notices import announce_decisions
 from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import SCHEMA_VERSION, Results
+from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.targets.etcd import Etcd
 from tests.checkers.coverage_runs import S, check_coverage, log_with_enough_ops
 from tests.harness.gated_project import MECHANISMS, NODES, by_bare_run, by_line, by_mix, imitate_project, line, replay, replay_plan
@@ -102,6 +103,22 @@ def test_the_faults_of_a_suggested_schedule_are_not_the_users(project):
     project.survey, project.injected = Survey(endangered_by=LOST_IN_RESTART), set()
     replay_plan(project, project.store_run())
     assert not project.injected
+
+
+@pytest.mark.parametrize("faults", [{"nemesis": ["kill"]}, {"schedule": "kill-all"}])
+def test_a_plan_that_does_not_show_who_chose_its_faults_names_none(project, faults):
+    project.survey = Survey()
+    Path("mine.toml").write_text(tomli_w.dumps({"target": "etcd", **faults}))
+    project.run("mine.toml")
+    folder = project.store_run()
+    for file, key in (("plan.toml", "chosen_faults"), ("schedule.toml", "named")):  # as the first releases stored them
+        (folder / file).write_text(tomli_w.dumps({name: each for name, each in load_toml(folder / file).items() if name != key}))
+    project.survey, project.injected = Survey(endangered_by=LOST_IN_RESTART), set()
+    replay_plan(project, folder)
+    replay(project, folder)
+    assert not project.injected
+    project.run(str(folder / "plan.toml"), nemesis="kill", yes=True)
+    assert project.injected == {"kill"}
 
 
 def test_a_search_warns_of_a_dangerous_fault_before_its_first_run(project, capsys):
