@@ -149,6 +149,7 @@ def main(arguments: list[str]) -> int:
     heal RUN PID...   remove what a dead run left behind, also in these processes
     down RUN          list the containers that other live runs have killed or stopped
     trace RUN         be the tracer of system calls (`points/serve.py`)
+    firewall JSON     keep strangers away from the service on an ssh host (`firewall.py`)
     volume ...        manage the nodes' own disks (`volume_command.py`)
     """
     raise_open_file_limit()
@@ -160,6 +161,10 @@ def main(arguments: list[str]) -> int:
         from .points.serve import main as trace
 
         return trace()
+    if arguments[:1] == ["firewall"]:
+        from .firewall import main as firewall
+
+        return firewall(arguments[1])
     if arguments[:1] == ["heal"]:
         return heal_leftovers(arguments[1], [int(text) for text in arguments[2:]])
     if arguments[:1] == ["down"]:

@@ -30,6 +30,7 @@ from splitbrain.harness.clusters.commands import wrap_kill_on_eof
 from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
 from splitbrain.harness.clusters.reachability import try_connect
 from splitbrain.harness.clusters.recipes import local_programs
+from splitbrain.harness.clusters.run_password import make_run_password
 from splitbrain.harness.clusters.ssh import pipe as ssh_pipe
 from splitbrain.harness.clusters.ssh.bundles import Bundles, without_python
 from splitbrain.harness.clusters.ssh.disks import HostDisk
@@ -71,6 +72,7 @@ class SshCluster(ClusterDefaults, HostDefaults):
 
     def __init__(self, spec: ClusterSpec) -> None:
         self.spec, self.options, self.run_id = spec, spec.options, spec.run_id
+        self.password = make_run_password()
         hosts = parse_hosts(spec.ssh.hosts)
         if len(spec.nodes) > len(hosts):
             raise UsageError(
@@ -82,6 +84,7 @@ class SshCluster(ClusterDefaults, HostDefaults):
             node.name: NodeHost(host, spec.ssh, spec.run_id, spec.logs / node.name / "service.log", *self._host_callbacks(node.name))
             for node, host in zip(spec.nodes, hosts)
         }
+        self._ports = sorted(set(spec.target.ports.values()))
         self._disks: dict[str, HostDisk] = {}  # separate disks for nodes, if the run needs them
         self.plane = AgentBackend(self, spec.emit, spec.say)
         self._pool = ThreadPoolExecutor(THREADS, "ssh")
@@ -117,7 +120,7 @@ class SshCluster(ClusterDefaults, HostDefaults):
         return 0, 0
 
     async def up(self) -> None:
-        """Connect to all hosts concurrently, copy the files, and start the supervisors and fault agents."""
+        """Connect to all hosts concurrently, copy the files, and start the supervisors, firewalls and fault agents."""
         self._loop = asyncio.get_running_loop()
         first_bundle, machine = self._bundles.of(self.spec.target), platform.machine()
         await self._for_each_host(lambda host: host.open(first_bundle, machine), self._hosts)
@@ -133,6 +136,8 @@ class SshCluster(ClusterDefaults, HostDefaults):
                 "nothing was started",
                 "give each host its own address: --ssh-hosts h1=ADDRESS,h2=ADDRESS",
             )
+        peers = [address for host in self._hosts.values() for address in host.addresses]
+        await self._for_each_host(lambda host: host.install_firewall(self.run_id, self._ports, peers), self._hosts)
         if self.spec.needs & EFFECTS_NEEDING_VOLUME:
             disks = await asyncio.gather(
                 *(self._in_thread(HostDisk, host, self.run_id, name, self.spec.needs) for name, host in self._hosts.items())
@@ -359,9 +364,8 @@ class SshCluster(ClusterDefaults, HostDefaults):
 
     async def _first_start(self) -> None:
         """Choose a route to each node after the services first start. From here on, failures count as part of the run."""
-        ports = sorted(set(self.spec.target.ports.values()))
-        unreachable = await asyncio.gather(*(self._is_unreachable(node, port) for node in self.nodes for port in ports))
-        for (node, port), is_unreachable in zip([(node, port) for node in self.nodes for port in ports], unreachable, strict=True):
+        unreachable = await asyncio.gather(*(self._is_unreachable(node, port) for node in self.nodes for port in self._ports))
+        for (node, port), is_unreachable in zip([(node, port) for node in self.nodes for port in self._ports], unreachable, strict=True):
             if is_unreachable:
                 self._forwards[node.name, port] = PortForward(self._hosts[node.name].connection.transport, self.address(node), port)
         self.spec.emit("endpoints", {node.name: self._describe_route(node) for node in self.nodes})
@@ -377,9 +381,8 @@ class SshCluster(ClusterDefaults, HostDefaults):
         return await try_connect(self.address(node), port) == "silent"
 
     def _describe_route(self, node: Node) -> str:
-        ports = sorted(set(self.spec.target.ports.values()))
         routes = []
-        for port in ports:
+        for port in self._ports:
             host, local_port = self.endpoint(node, port)
             routes.append(f"{'through ssh' if (node.name, port) in self._forwards else 'host address'} {host}:{local_port}")
         return "; ".join(routes)

@@ -65,6 +65,11 @@ class Connection:
             raise
         self.accepted = "; ".join(note for note in (self._jump.accepted if self._jump else "", keys.note) if note)
 
+    @property
+    def is_direct(self) -> bool:
+        """Whether the connection passes neither a jump host nor a ProxyCommand."""
+        return self._jump is None and not self._settings.command
+
     def _open_socket(self) -> Any:
         """Return a socket to the host's sshd: direct, through a jump host, or through the configured ProxyCommand."""
         if (jump := self._settings.jump) and not self._is_jump_host(jump):

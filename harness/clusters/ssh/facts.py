@@ -6,7 +6,9 @@ script, which contains no user input.
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
+import socket
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -15,6 +17,7 @@ from splitbrain.harness.core.errors import SetupError
 
 LINE_PREFIX = "splitbrain-fact"  # prefixes each line, because a login shell may print a greeting
 MIN_PYTHON = (3, 9)
+NFT_HINT = "install nftables there; a container also needs the capability NET_ADMIN"
 FACTS_SCRIPT = f"""
 say() {{ printf '{LINE_PREFIX} %s\\n' "$*"; }}
 say connection "$SSH_CONNECTION"
@@ -112,6 +115,16 @@ def peer_address(connection: Connection, facts: HostFacts, host_addresses: Seque
             problem, "nothing was started", f"choose one of {', '.join(host_addresses) or 'its addresses'}: --ssh-hosts {host.name}=ADDRESS"
         )
     return reached_at
+
+
+def list_controller_addresses(connection: Connection, facts: HostFacts, host_address: str) -> list[str]:
+    """Return the addresses from which this machine's clients may reach a host. Those of a jump host or proxy are not among them."""
+    addresses = [facts.connection[0]] if connection.is_direct else []  # as the host sees it, after any NAT
+    family = socket.AF_INET6 if ":" in host_address else socket.AF_INET
+    with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:  # without a route, clients use ssh tunnels
+        probe.connect((host_address, 1))  # this only chooses the route, and sends nothing
+        addresses.append(probe.getsockname()[0])
+    return addresses
 
 
 def normalize_addresses(addresses: Sequence[str]) -> list[str]:

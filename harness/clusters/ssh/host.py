@@ -112,6 +112,15 @@ class NodeHost:
                 problem = f"{name} needs shared libraries that {self.host} lacks: {', '.join(missing)}"
                 raise SetupError(problem, "nothing was started", "install them there")
 
+    def install_firewall(self, run_id: str, ports: Sequence[int], peers: Sequence[str]) -> None:
+        """Let only these addresses and the controller reach the service. Raise SetupError if that is impossible."""
+        admitted = sorted({*peers, *facts_of.list_controller_addresses(self.connection, self.facts, self.address)})
+        try:
+            self.request("firewall", settings={"run": run_id, "address": self.address, "ports": ports, "admitted": admitted})
+        except SupervisorError as error:
+            problem = f"the service needs no login, and {self.host} cannot close its ports to other machines: {error}"
+            raise SetupError(problem, "nothing was started", facts_of.NFT_HINT) from error
+
     def as_root(self, argv: Sequence[str]) -> list[str]:
         """Return the command wrapped so that it runs as root."""
         return list(argv) if self.facts.root else ["sudo", "-n", "--", *argv]

@@ -88,6 +88,8 @@ def _diagnose(host: Host, ssh: Ssh) -> list[Diagnosis]:
     try:
         with _open_session(host, ssh) as session:
             facts = session.facts
+            if "nft" not in facts.has:
+                return [Diagnosis(str(host), False, "it has no nft, which closes the service's ports to other machines", facts_of.NFT_HINT)]
             kind = f"a container ({facts.container}): it shares its host's clock" if facts.container else "a separate machine"
             how = "root" if facts.root else f"{facts.user}, root through sudo"
             python = ".".join(map(str, facts.version))

@@ -11,7 +11,7 @@ see, is unmounted. `sweep.py` removes whatever remains then.
 This file is copied to the host as a script (`scripts.py`). It needs only the standard library of Python 3.9, and root, so that it can kill
 all processes and run the service as the right user. It speaks JSON lines:
 
-    stdin    {"id", "do": "start"|"kill"|"stop"|"status"|"exec"|"end_exec"|"put"|"get"|"empty"|"addresses"|"disk"|"sdk_read", ...}
+    stdin    {"id", "do": COMMAND, ...}, such as "start", "kill" or "exec"
     stdout   {"id", "ok"|"error"}, and unprompted: {"ready": pid}, {"log": [line, ...]}, {"exit": code, "asked": bool}
     both     {"do": "beat"}, about every second
 """
@@ -66,6 +66,7 @@ class Supervisor:
         self.expected = False  # whether the harness asked for the exit
         self.commands: dict[str, subprocess.Popen[bytes]] = {}  # started by `exec`; not part of the service
         self.exec_lock = threading.Lock()  # keeps scans for the service's processes from overlapping the start of a command
+        self.firewall: subprocess.Popen[bytes] | None = None  # not part of the service either
         self.disk = ""  # mount point of the node's file system
         self.device_fds: list[int] = []  # open loop devices; each is freed when it is neither mounted nor open
         self.partial_line = b""
@@ -83,6 +84,8 @@ class Supervisor:
             if pipe is not None and pipe in ready:
                 self._read(pipe)
             self._check_exit()
+            if self.firewall is not None and self.firewall.poll() is not None:
+                self._start_firewall(self.firewall.args)  # a failure ends the supervisor, and so the service
             if STDIN in ready:
                 for request in requests.read():
                     self._handle(request)
@@ -100,6 +103,23 @@ class Supervisor:
             threading.Thread(target=self._exec, args=(request,), daemon=True).start()
         else:
             self.outbox.send(run_command(request, lambda each: getattr(self, f"do_{each['do']}")(each)))
+
+    def do_firewall(self, request: Request) -> dict[str, Any]:
+        """Close the service's ports to strangers until the clean-up. The agent's `firewall.py` explains the `settings`."""
+        self._start_firewall([sys.executable, "-I", os.path.join(self.root, "agent.zip"), "firewall", json.dumps(request["settings"])])
+        return {}
+
+    def _start_firewall(self, argv: Any) -> None:
+        self.firewall = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
+        assert self.firewall.stdout is not None
+        if (line := self.firewall.stdout.readline()) != b"\n":
+            self._stop_firewall()
+            raise OSError(line.decode(errors="replace").strip() or "the firewall has crashed")
+
+    def _stop_firewall(self) -> None:
+        if self.firewall is not None:
+            self.firewall.communicate()  # closes its stdin, at which it removes its table
+            self.firewall = None
 
     def do_start(self, request: Request) -> dict[str, Any]:
         """Start the service unless it runs.
@@ -297,13 +317,13 @@ class Supervisor:
         self.send({"exit": self.exit_code, "asked": self.expected})
 
     def _node_processes(self) -> list[int]:
-        """Return the node's live processes: all descendants of the supervisor, except commands started by `exec`."""
+        """Return the node's live processes: all descendants of the supervisor, except the firewall and commands of `exec`."""
         with self.exec_lock:
             return self._descendants()
 
     def _descendants(self) -> list[int]:
         """Walk /proc for the live descendants, reaping adopted zombies on the way."""
-        processes, commands = read_processes(), {command.pid for command in list(self.commands.values())}
+        processes, commands = read_processes(), {each.pid for each in (*self.commands.values(), self.firewall) if each}
         children = {pid for pid, stat in processes.items() if stat.parent == os.getpid()} - commands
         for pid in children:
             # The service itself is left to Popen, which needs its exit code.
@@ -332,7 +352,7 @@ class Supervisor:
         self.outbox.send(encode_line(line))
 
     def clean_up(self) -> None:
-        """Kill all processes, release the disk and remove the run's directory."""
+        """Kill all processes, remove the firewall, release the disk and remove the run's directory."""
         self.expected = True  # a harness that is still there must not take this for a crash of the service
         for command in list(self.commands.values()):
             _kill_group(command)
@@ -340,6 +360,7 @@ class Supervisor:
             self._kill_processes()
         except (OSError, subprocess.SubprocessError) as error:
             print(f"supervisor: {error}", file=sys.stderr)
+        self._stop_firewall()
         # With the processes gone, nothing holds the disk. Closing the descriptors then frees its loop device.
         if self.disk:
             _libc.umount2(os.fsencode(self.disk), MNT_DETACH)
@@ -453,7 +474,8 @@ def main(root: str, user: str, silence_s: float = MAX_SILENCE_S) -> int:
         supervisor.serve(silence_s)
     except _Terminated:
         pass
-    supervisor.clean_up()
+    finally:
+        supervisor.clean_up()
     return 0
 
 

@@ -107,7 +107,7 @@ class Hosts:
 
     def add(self, name, *outputs, accepted="", **facts):
         usual = {"kernel": "6.1", "machine": "x86_64", "root": True, "user": "ann", "version": (3, 11, 2), "container": ""}
-        usual |= {"python": "python3", "connection": ("ours", 22)}
+        usual |= {"python": "python3", "connection": ("ours", 22), "has": {"nft"}}
         host = self.steps[name] = MagicMock(facts=SimpleNamespace(**usual | facts), accepted=accepted)
         host.run.side_effect = [*outputs, None]
         return host
@@ -135,6 +135,7 @@ class Hosts:
 def hosts(monkeypatch):
     hosts = Hosts()
     facts = SimpleNamespace(gather_facts=lambda host: host.facts, require_prerequisites=lambda host, facts: host.require(facts))
+    facts.NFT_HINT = "install it"
     monkeypatch.setattr(on_hosts, "parse_hosts", list)
     monkeypatch.setattr(on_hosts, "Connection", hosts.connect)
     monkeypatch.setattr(on_hosts, "facts_of", facts)
@@ -158,6 +159,11 @@ def list_visit(host, *runs):
         call.run(["rm", "-rf", "--", folder]),
         call.close(),
     ]
+
+
+def test_a_host_without_nft_cannot_be_used(hosts):
+    hosts.add("a", has=set())
+    assert [line.good for line in hosts.diagnose()] == [False, False]
 
 
 def test_a_host_is_probed_by_an_agent_that_spares_our_own_connection(hosts):

@@ -261,6 +261,32 @@ async def wait_for_state(cluster, node, seconds=10):
         await asyncio.sleep(0.05)
 
 
+KNOCK = """
+import socket
+for port in (22, 7000):
+    knock = socket.socket()
+    knock.settimeout(1)
+    print(port, "closed" if knock.connect_ex(({!r}, port)) else "open")
+"""
+
+
+@in_loop
+async def test_only_peers_and_the_controller_reach_a_service_even_if_its_firewall_is_killed(cluster, hosts):
+    knock = KNOCK.format(hosts.addresses["n2"])
+    image = hosts.containers["n1"].image
+    stranger = hosts.client.containers.run(image, ["sleep", "120"], network=hosts.name, detach=True)
+    try:
+        assert stranger.exec_run(["python3", "-c", knock]).output.split() == b"22 open 7000 closed".split()
+        assert hosts.python("n1", knock).split() == ["22", "open", "7000", "open"] and await query_node(cluster, cluster.nodes[1])
+        assert "udp dport 7001 drop" in hosts.run("n2", "nft list ruleset")  # not declared
+        hosts.python("n2", KILL_ALL.replace('b"keeper.py" in words or b"agent.zip" in words', 'b"fire" + b"wall" in words'))
+        hosts.run("n2", f"nft delete table inet splitbrain_{cluster.run_id}_ports")
+        assert wait_until_false(lambda: "tcp dport 7000 drop" not in hosts.run("n2", "nft list ruleset"), 15)
+        assert (await cluster.status("n2")).running
+    finally:
+        stranger.remove(force=True)
+
+
 @in_loop
 async def test_nodes_run_as_login_user_without_shell_injection(cluster, hosts):
     ways = cluster.describe()["endpoints"]
