@@ -266,6 +266,7 @@ class ChangeTracker:
         table = store.describe_table(row.table)
         if table.kind == "table" and not table.key:
             row_id = _find_place_of_copy(ledger, row_id, row)
+            row = replace(row, has_key=False)
         ledger.rows[row_id] = replace(row, before=ledger.rows[row_id].before) if row_id in ledger.rows else row
         if is_linked:
             ledger.linked.add(row_id)
@@ -345,7 +346,8 @@ def list_new_ids(ledger: Ledger) -> NewIds:
 
 def list_new_keys(ledger: Ledger) -> set[int]:
     """Return the keys of the rows that a trial has added, if they are numbers."""
-    return {row.key[0] for row in ledger.rows.values() if row.before is None and len(row.key) == 1 and type(row.key[0]) is int}
+    keys = (row.key for row in ledger.rows.values() if row.before is None and row.has_key)
+    return {key[0] for key in keys if len(key) == 1 and type(key[0]) is int}
 
 
 def _find_referrers(service: str, table: Table, column: str, value: Any, ledger: Ledger, new_ids: NewIds) -> set[str] | None:

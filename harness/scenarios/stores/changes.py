@@ -16,6 +16,7 @@ class RowChange:
     table    as the application names it, with its schema or database only if that is not the usual one; for Redis, the key's pattern
     key      the values of its primary key, or of all its columns if it has none
     expires  the server will remove it by itself, like a Redis key with a TTL
+    has_key  its table has a primary key, so `key` is an id and not its data; the tracker sets this
     """
 
     table: str
@@ -23,6 +24,7 @@ class RowChange:
     before: Row | None
     after: Row | None
     expires: bool = False
+    has_key: bool = True
 
 
 @dataclass(frozen=True)

@@ -2,9 +2,11 @@
 
 import asyncio
 
-from splitbrain.harness.scenarios.stores.changes import Table
+import pytest
+
+from splitbrain.harness.scenarios.stores.changes import RowChange, Table
 from splitbrain.harness.scenarios.stores.discovery import Opened
-from splitbrain.harness.scenarios.tracker import ChangeTracker, Ledger
+from splitbrain.harness.scenarios.tracker import ChangeTracker, Ledger, list_new_keys
 from splitbrain.harness.store.trials import TrialLog
 from tests.harness.memory_shop import Database
 
@@ -31,6 +33,16 @@ def test_a_foreign_key_to_an_older_row_is_a_reference_and_no_amount(monkeypatch)
     order.update(buyer=42, coupon=None)
     asyncio.run(tracker.update(ledger))
     assert [change.values for change in tracker.list_changes(ledger)] == [{"buyer": "#42", "coupon": "null"}]
+
+
+@pytest.mark.parametrize(("key", "ids"), [(("n",), {1}), ((), set())])
+def test_the_only_column_of_a_table_without_a_key_is_no_id(monkeypatch, key, ids):
+    database = Database()
+    monkeypatch.setattr(database, "describe_table", lambda table: Table(key))
+    monkeypatch.setattr(database, "take_changes", lambda: [RowChange("counter", (1,), None, {"n": 1})])
+    ledger = Ledger(given=None)
+    asyncio.run(track(database).update(ledger))
+    assert ledger.rows and list_new_keys(ledger) == ids
 
 
 def test_a_row_that_a_later_trial_evicts_stays_an_effect_of_its_own_trial():
