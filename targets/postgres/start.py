@@ -7,6 +7,8 @@ that file empty, and the server then asks the operator to decide. The script rem
 
 After a promotion the old primary "must be recreated" as a standby (postgresql.org/docs/current/warm-standby-failover.html). So a server
 that was the primary first checks whether another one has been promoted.
+
+A superuser can run programs as the server's user. So where others can reach the nodes, logins need the password in PGPASSWORD.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site
 from splitbrain.targets.postgres.connection import PORT
 
@@ -43,8 +46,10 @@ fi
 if [ ! -d db ] || { [ ! -e db/standby.signal ] && [ -n "$primary" ]; }; then
     rm -rf new
     if [ -z "$primary" ]; then
-        $as "$bin/initdb" -D new -U postgres -A trust -E UTF8 --locale=C --no-sync
-        printf 'host all all all trust\\nhost replication all all trust\\n' >>new/pg_hba.conf
+        method=trust
+        if [ -n "$PGPASSWORD" ]; then method=scram-sha-256; $as sh -c 'umask 077; printenv PGPASSWORD >password'; fi
+        $as "$bin/initdb" -D new -U postgres -A $method ${PGPASSWORD:+--pwfile=password} -E UTF8 --locale=C --no-sync
+        printf 'host %s all all %s\\n' all $method replication $method >>new/pg_hba.conf
     else
         until $as "$bin/pg_basebackup" -h "$primary" -U postgres -D new -R -X stream -c fast --no-sync; do rm -rf new; sleep 0.3; done
     fi
@@ -85,4 +90,11 @@ def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service
     primary_address = "" if node.name == first.name else site.address(first)
     others = " ".join(site.address(other) for other in site.nodes if other.name != node.name)
     flags = [word for name, value in settings.items() for word in ("-c", f"{name}={value}")]
-    return Service(["/bin/sh", "-c", START_SCRIPT, "postgres", site.data(node), primary_address, others, *flags])
+    env = {"PGPASSWORD": choose_password(site, options)}
+    return Service(["/bin/sh", "-c", START_SCRIPT, "postgres", site.data(node), primary_address, others, *flags], env)
+
+
+def choose_password(site: Site, options: Mapping[str, Any]) -> str:
+    """Return the superuser's password on servers that the run starts, or "" if they need none. The user's comes before the site's."""
+    own: str = with_defaults(site, SiteDefaults).password
+    return own and (options.get("password") or own)

@@ -19,6 +19,7 @@ from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.targets.database import filter_servers, opening
 from splitbrain.targets.postgres.connection import PORT, PostgresConnection
 from splitbrain.targets.postgres.role_sessions import RoleSessions
+from splitbrain.targets.postgres.start import choose_password
 
 ROLE_TIMEOUT_S = 1.0  # short, because paused or partitioned nodes do not answer
 REFUSED_LOGIN = re.compile(r"pg_hba\.conf|password|authentication|certificate|does not exist|permission denied|not permitted")
@@ -28,7 +29,10 @@ _role_sessions = RoleSessions()
 
 def new_connection(access: Access) -> PostgresConnection:
     """Return an unopened connection to the node."""
-    return PostgresConnection(access.endpoint(access.node.port("client", PORT)), access.connection_options, access.timeout_s)
+    options = access.connection_options
+    if password := choose_password(access.site, options):
+        options = {**options, "password": password}
+    return PostgresConnection(access.endpoint(access.node.port("client", PORT)), options, access.timeout_s)
 
 
 def connect(access: Access) -> AbstractAsyncContextManager[PostgresConnection]:

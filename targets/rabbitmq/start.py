@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site
 from splitbrain.targets.rabbitmq.topology import JOINED_EXCHANGE, PORT, QUEUE_PREFIX
 
@@ -56,7 +57,7 @@ def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service
     if options["frequent_snapshots"]:
         settings["raft.wal_max_size_bytes"] = 128 * 1024
     env = {
-        "COOKIE": site.run_id,
+        "COOKIE": with_defaults(site, SiteDefaults).password or site.run_id,  # whoever knows it can run programs on the node
         "HOME": data,
         "RABBITMQ_NODENAME": _erlang_node_name(node, site),
         "RABBITMQ_USE_LONGNAME": "true",

@@ -31,6 +31,7 @@ class SiteDefaults(Protocol):
     is_copy: bool = False  # the nodes are a disposable copy, which has no other users
     endpoint: Callable[[Any, int], tuple[str, int]]
     own_options: Mapping[str, Mapping[str, Any]] = {}  # node -> those of its options that differ from the target's
+    password: str = ""  # made for one run, if other users of a machine can reach the servers that it starts
     redirect: Callable[[str, int], tuple[str, int] | None] | None = None  # (host, port) -> the relay's address, if it is a server's
     divert: Callable[[str, int], tuple[str, int]] | None = None  # likewise -> where it must go, if strangers may take nodes' addresses
 
