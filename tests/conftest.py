@@ -70,7 +70,8 @@ def _imitate_restart_trial(request, monkeypatch):
     if not is_cluster(request.node):
         from splitbrain.harness.core.restart_evidence import RestartEvidence
 
-        monkeypatch.setattr("splitbrain.harness.run.preparation.facts.gather_evidence", lambda *_: RestartEvidence(against_restart=""))
+        for module in ("facts", "preview"):
+            monkeypatch.setattr(f"splitbrain.harness.run.preparation.{module}.gather_evidence", lambda *_: RestartEvidence(""))
 
 
 @pytest.fixture(autouse=True)

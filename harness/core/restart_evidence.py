@@ -55,6 +55,8 @@ class RestartEvidence(msgspec.Struct, frozen=True):
     def explain_lost_settings(self, present: Settings) -> str:
         """Return which of the present settings a restart would change, or ""."""
         for container, restarted in self.settings.items():
+            if restarted == {} and container not in present:  # a run's own survey leaves out helper systems
+                continue
             own = present.get(container)
             if own is None or restarted is None:
                 return f"this user cannot read the settings of {container}, and a restart may undo some"

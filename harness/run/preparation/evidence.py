@@ -29,6 +29,7 @@ from splitbrain.harness.store.resolve import get_faulted_plan
 if TYPE_CHECKING:
     from splitbrain.harness.clusters.docker.restart_trial.original import RunningProject
 
+NO_SYSTEM = "no server was detected at first, so nothing shows that the other containers outlast its absence"
 NO_COPY_OF_PODS = "no restart can be tried on a copy of pods"
 # Consequence -> the commonest fault that has it, and the words for all such faults.
 KINDS = {Consequence.ENDS_PROCESS: ("kill", "kills, stops"), Consequence.ISOLATES_NODE: ("pause", "partitions, pauses")}
@@ -51,14 +52,17 @@ def gather_evidence(plan: Plan, project: ProjectReport, system: SystemReport | N
     if not nodes:
         return RestartEvidence()
     running = read_surroundings(nodes)
+    if system is None:  # any of several services may turn out to be an application
+        is_uniform = len({each.service for each in project.containers.values()}) == 1
+        return _lack_evidence(running, NOT_TRIED) if is_uniform else RestartEvidence(NOT_TRIED, NO_SYSTEM)
     containers = [each for each in project.containers.values() if each.name in nodes]
     against_restart = next((text for each in containers for text in each.on_restart), "")
     against_absence = _explain_other_cluster(project, nodes) or _explain_watcher(containers, against_restart)
-    withheld = judge_faults(load_faults(), system.hazards).withheld if system is not None else {}
+    withheld = judge_faults(load_faults(), system.hazards).withheld
     # A trial is of no use if all that it could permit is withheld anyway.
     may_permit_restart = not against_restart and "kill" not in withheld
     may_permit_absence = bool(running.bystanders) and not against_absence and "pause" not in withheld
-    if system is None or trial is Trial.SKIPPED or not (may_permit_restart or may_permit_absence):
+    if trial is Trial.SKIPPED or not (may_permit_restart or may_permit_absence):
         observed = _lack_evidence(running, NOT_TRIED)
     elif obstacle := running.explain_no_copy():
         observed = _lack_evidence(running, f"no restart can be tried on a copy, since {obstacle}")

@@ -75,8 +75,8 @@ def open_system(request: Request, inspect: Callable[[Plan], ProjectReport] | Non
             project = ProjectReport([], {})
         database = _find_database(request, plan, project)
         facts = Facts(deepcopy(plan), project, database, _load_measured_times(plan, project))
-        if request.has_containers and plan.is_borrowed:
-            facts = msgspec.structs.replace(facts, evidence=_gather_evidence(request, facts, is_look=inspect is not None))
+        if inspect is None and request.has_containers and plan.is_borrowed:
+            facts = msgspec.structs.replace(facts, evidence=_gather_evidence(request, facts))
         yield facts
 
 
@@ -85,12 +85,10 @@ def implies_default_faults(target: str, facts: Facts) -> bool:
     return not target or has_toml_suffix(target) or facts.database is not None
 
 
-def _gather_evidence(request: Request, facts: Facts, is_look: bool) -> RestartEvidence:
+def _gather_evidence(request: Request, facts: Facts) -> RestartEvidence:
     plan, project = facts.located, facts.project
     systems = [facts.database.system] if facts.database is not None else [each for each in project.systems if not each.stores_nothing]
     system = systems[0] if len(systems) == 1 else None
-    if is_look:
-        return gather_evidence(plan, project, system, Trial.ASSUMED)
     has_default_faults = request.leaves_open("nemesis") and implies_default_faults(plan.target, facts)
     is_refused = system is not None and (system.unsafe or system.refused or (bool(system.wrong) and not plan.target))
     if system is None or is_refused or not (request.is_series or chooses_faults(plan, has_default_faults)):

@@ -15,10 +15,10 @@ from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation.decision import decide
-from splitbrain.harness.run.preparation.evidence import describe_evidence
+from splitbrain.harness.run.preparation.evidence import Trial, describe_evidence, gather_evidence
 from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.request import Request
-from splitbrain.harness.run.preparation.run_commands import suggest_plan
+from splitbrain.harness.run.preparation.run_commands import narrow_selection, suggest_plan
 from splitbrain.harness.run.preparation.survey import Preview, ProjectReport, SystemReport, list_schedule_faults
 
 
@@ -42,6 +42,17 @@ def add_preview(request: Request, facts: Facts, system: SystemReport) -> None:
     system.decision = Preview(
         setup.plan.workload, clients, setup.failover_s, list(driver.episodes), driver.time_limit_s, driver.is_single_round
     )
+
+
+def foresee_evidence(facts: Facts, system: SystemReport) -> Facts:
+    """Return the facts with the evidence that the suggested command would have if its copy returned whole. This starts nothing."""
+    plan, project = facts.located, facts.project
+    if system.wrong or not plan.is_borrowed:
+        return facts
+    if narrow_selection(plan, system, project) != plan:
+        project = ProjectReport([system], {}, containers={row.node: project.containers[row.node] for row in system.nodes})
+    faulted = facts.database.system if facts.database is not None else system
+    return msgspec.structs.replace(facts, evidence=gather_evidence(plan, project, faulted, Trial.ASSUMED))
 
 
 def add_evidence(facts: Facts, system: SystemReport) -> None:

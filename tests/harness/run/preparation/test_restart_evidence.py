@@ -108,6 +108,13 @@ def test_without_a_copy_there_is_no_evidence(project, capsys, others, chosen):
     assert "--nemesis default,kill" in capsys.readouterr().err
 
 
+@pytest.mark.parametrize(("services", "is_doubted"), [(["db", "db"], False), (["db", "app"], True)])
+def test_until_a_server_is_detected_any_other_service_may_be_an_application(project, services, is_doubted):
+    containers = {f"n{index}": Container(name=f"shop_n{index}", service=service) for index, service in enumerate(services, 1)}
+    found = evidence.gather_evidence(Plan("etcd", compose="shop"), ProjectReport([], {}, containers=containers), None, evidence.Trial.MADE)
+    assert found.against_restart and bool(found.against_absence) is is_doubted
+
+
 def test_pods_are_restarted_only_by_name():
     found = evidence.gather_evidence(Plan("etcd", context="lab", namespace="shop"), ProjectReport([], {}), None, evidence.Trial.MADE)
     assert found.against_restart and not found.against_absence
