@@ -183,9 +183,8 @@ def _find_disk_traces(pids: list[int]) -> list[str]:
     for pid in pids:
         with contextlib.suppress(OSError):
             for line in Path(f"/proc/{pid}/mountinfo").read_text().splitlines():
-                left, _, right = line.partition(" - ")
-                where, device = left.split()[4], right.split()[1]
-                if not device.startswith("/dev/loop") or device in seen:
+                _, _, device, _, where, *_ = line.split()
+                if not device.startswith("7:") or device in seen:
                     continue
                 seen.add(device)
                 folder = f"/proc/{pid}/root{where}"

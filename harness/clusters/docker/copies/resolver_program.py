@@ -7,8 +7,9 @@ import socket
 
 PORT, HEADER_SIZE, MAX_QUERY_SIZE = 53, 12, 4096
 TYPE_AND_CLASS_SIZE = 4
-# What follows the id (RFC 1035, 4.1.1): a recursive response with NXDOMAIN, one question, and no records.
-NO_SUCH_NAME = bytes.fromhex("8183 0001 0000 0000 0000")
+# What follows the id (RFC 1035, 4.1.1): a response with NXDOMAIN, one question, and no records. It is authoritative, since older
+# Engines turn any other NXDOMAIN into SERVFAIL.
+NO_SUCH_NAME = bytes.fromhex("8583 0001 0000 0000 0000")
 
 
 def answer_query(query: bytes) -> bytes:

@@ -21,7 +21,7 @@ from tests.harness.clusters.docker.copies.test_copy_isolation import POOL, isola
 
 QUESTION = b"\x06redis1\x04shop\0\0\x1c\0\x01"
 EDNS_RECORD = b"\0\0\x29\x04\xd0\0\0\0\0\0\0"
-NXDOMAIN = 3
+NXDOMAIN, RESPONSE, AUTHORITATIVE = 3, 0x8000, 0x400
 # Prints the response code of each name.
 LOOK_UP = """
 import socket, sys
@@ -37,7 +37,8 @@ for name in sys.argv[1:]:
 def test_the_answer_is_that_the_name_does_not_exist(records):
     answer = answer_query(struct.pack(">6H", 7, 0x100, 1, 0, 0, len(records)) + QUESTION + b"".join(records))
     identifier, flags, *counts = struct.unpack(">6H", answer[:12])
-    assert (identifier, flags >> 15, flags & 15, counts, answer[12:]) == (7, 1, NXDOMAIN, [1, 0, 0, 0], QUESTION)
+    assert (identifier, flags & 15, counts, answer[12:]) == (7, NXDOMAIN, [1, 0, 0, 0], QUESTION)
+    assert flags & RESPONSE and flags & AUTHORITATIVE
 
 
 def serve(*forms):
@@ -97,7 +98,7 @@ def test_a_stopped_peer_does_not_exist_also_after_down_and_up(version, tmp_path,
     services = {
         "peer": listener | {"networks": {"default": {}, "fixed": {"ipv4_address": "198.19.251.2"}}},
         "plain": listener,
-        "public": listener | {"networks": ["fixed"], "dns": "198.19.250.8"},
+        "public": listener | {"networks": ["fixed"], "dns": "198.19.250.8", "depends_on": ["peer"]},
     }
     file = write_compose(tmp_path, services, networks={"fixed": {"ipam": {"config": [{"subnet": "198.19.251.0/24"}]}}})
     with open_copy(CopySource((str(file),)), print) as copy:
