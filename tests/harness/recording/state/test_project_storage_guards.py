@@ -15,6 +15,7 @@ from splitbrain.harness.clusters.docker.attach import PROJECT
 from splitbrain.harness.clusters.docker.engine import run_labels
 from splitbrain.harness.clusters.docker.helper import UNCONFINED
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.recording.state import files_helper, files_roots, healing, journal, ownership, sqlite_agent, versions
 from splitbrain.harness.recording.state.files_helper import Helper, build_command
 from splitbrain.harness.recording.state.files_roots import NOT_DATA, Root, choose_roots, is_used_by, list_changes, list_unrestored
@@ -41,6 +42,13 @@ def test_each_writable_mount_is_described_with_its_place_and_owner(docker):
         Mount("/named", "bind", "/named", "", "", "/named"),
         Mount("/app", "bind", "/src", "the bind mount /src", "", "/src"),
     ]
+
+
+def test_all_mounts_of_a_copy_are_its_own(docker):
+    docker.add("web", volume("disk", "/data"), bind("/staged", "/app"))
+    docker.volumes["disk"] = {"Options": {"device": "/dev/loop7", "type": "ext4"}}
+    docker.application.copy = Copy("1", "sb-1", "compose.json")
+    assert [mount.foreign for mount in docker.open().mounts["web"]] == ["", ""]
 
 
 @pytest.mark.parametrize(("named", "foreign"), [((), ["/home/a", "bound"]), (("/home/a", "/home/b"), ["bound"])])

@@ -31,7 +31,7 @@ def build_project(monkeypatch):
         monkeypatch.setattr(ownership, "Engine", lambda: SimpleNamespace(api=api, translate_errors=contextlib.nullcontext))
         monkeypatch.setattr(files_roots, "_is_folder", lambda *_: True)
         containers = {name: Container(name=name, processes=(each["Config"]["Cmd"],)) for name, each in inspected.items()}
-        return ownership.Project(SimpleNamespace(containers=containers, get_service=str), "run", named)
+        return ownership.Project(SimpleNamespace(containers=containers, get_service=str, copy=None), "run", named)
 
     return build
 

@@ -10,12 +10,14 @@ from unittest.mock import AsyncMock, MagicMock, create_autospec
 import pytest
 
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.recording.state import healing, journal, project, retrying
 from splitbrain.harness.recording.state.journal import Journal, Manifest, Part
 from splitbrain.harness.recording.state.last_restore import restore_parts
 from splitbrain.harness.recording.state.restorable import Restorable, RestoreError
 from splitbrain.harness.scenarios.containers import ContainerApplication
 from splitbrain.harness.scenarios.stores.discovery import OUTSIDE, Opened
+from tests.harness.loopback_containers import build_container
 
 MANIFEST = Manifest({"db": "id-1"}, (), [Part("postgres", "db")], 0.0)
 
@@ -221,7 +223,7 @@ def shop(monkeypatch):
     monkeypatch.setattr(project, "MODULES", {"postgres": "postgres"})
     monkeypatch.setattr(project, "import_kind", lambda kind: SimpleNamespace(open_state=parts.get))
     monkeypatch.setattr(project, "open_stores", open_stores)
-    return SimpleNamespace(parts=parts, unseen=unseen, open=lambda: project.ProjectState(application, "a1"))
+    return SimpleNamespace(application=application, parts=parts, unseen=unseen, open=lambda: project.ProjectState(application, "a1"))
 
 
 def test_data_that_another_run_has_overwritten_is_not_taken_for_the_original(shop):
@@ -240,6 +242,23 @@ def test_a_database_outside_the_project_is_refused_and_an_unseen_one_is_named(sh
     with pytest.raises(SetupError, match="web uses"):
         shop.open()
     assert all(part.close.called for part in shop.parts.values())
+
+
+def test_brokers_unseen_stores_and_other_files_count_as_data_that_is_not_put_back(shop):
+    shop.application.containers = {"bus": build_container("bus", "nats-server"), "web": build_container("web", "gunicorn")}
+    shop.unseen["search"] = SimpleNamespace(reason="search is not observed")
+    state = shop.open()
+    state.notes = ["files on the bind mount /srv are not restored"]
+    broker, *others = state.list_lasting()
+    assert "bus" in broker and others == ["search is not observed", *state.notes]
+
+
+def test_a_copy_is_not_put_back_and_leaves_nothing_for_heal(shop, tmp_path):
+    shop.application.copy = Copy("1", "sb-1", str(tmp_path / "compose.json"))
+    state = shop.open()
+    state.begin()
+    assert not list(journal.list_journals())
+    assert not state.close().losses and not any(part.finish.called for part in shop.parts.values())
 
 
 def test_every_part_is_copied_saved_and_restored(shop):
