@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator
 
 from splitbrain.harness.clusters.docker.launches import ServiceLaunch
-from splitbrain.harness.core.fix_steps import REDIS_PASSWORD, START_ARGUMENTS, Step
+from splitbrain.harness.core.fix_steps import REDIS_PASSWORD, REDIS_USER, START_ARGUMENTS, Step
 from splitbrain.harness.run.overrides.preludes import add_prelude
 from splitbrain.harness.run.overrides.services import Service
 
@@ -39,7 +39,7 @@ touch /tmp/.snapshot-was-checked 2>/dev/null || true
 # The client's exit code does not show an error of the server. With TLS, it presents the server's own certificate to that server.
 CONNECT = r"""client=$1 port=$2 tls=
 fail() { echo "$1" >&2; exit 1; }
-ask() { "$client" -p "$port" $tls "$@" | tr -d "\r"; }
+ask() { "$client" -p "$port" $tls ${REDISCLI_USER:+--user "$REDISCLI_USER"} "$@" | tr -d "\r"; }
 files=$(printf "%s\n" "$START_ARGUMENTS" | grep -oE "[[:alnum:]_./-]+\.conf"; ls /opt/bitnami/*/etc/*.conf 2>/dev/null)
 path() { { grep -hv "^#" $files /dev/null; echo "$START_ARGUMENTS"; } 2>/dev/null | sed -n "s/.*$1[\" ]*\([^\" ]*\).*/\1/p" | tail -n 1; }
 [ -n "$(ask ping 2>/dev/null)" ] || [ -z "$(path "tls-cert-file ")" ] ||
@@ -82,7 +82,7 @@ def adopt_snapshot(service: Service, folder: str) -> None:
 
 def list_checks(launch: ServiceLaunch, containers: int) -> Iterator[Step]:
     """Yield the steps that fail if a new container would lack a login of the running server, or a replica is cut off."""
-    says = f"Check the logins and the replication of {launch.service}. If it has a password, first export that as {REDIS_PASSWORD}"
+    says = f"Check the logins and the replication of {launch.service}. Its login, if any, must be in {REDIS_PASSWORD} and {REDIS_USER}"
     for index in range(1, containers + 1):
         yield _run_script(launch, index, says, CHECK, LOGINS_CONFIRMED)
 
@@ -95,7 +95,7 @@ def list_rewrites(launch: ServiceLaunch, containers: int) -> Iterator[Step]:
 
 def _run_script(launch: ServiceLaunch, index: int, says: str, script: str, *variables: str) -> Step:
     arguments = ("sh", "-c", CONNECT + script, "sh", f"{_name_product(launch)}-cli", str(launch.port or DEFAULT_PORT))
-    return Step("exec", says, (launch.service,), arguments, (REDIS_PASSWORD, START_ARGUMENTS, *variables), index)
+    return Step("exec", says, (launch.service,), arguments, (REDIS_PASSWORD, REDIS_USER, START_ARGUMENTS, *variables), index)
 
 
 def _name_product(launch: ServiceLaunch) -> str:

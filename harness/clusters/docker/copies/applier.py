@@ -8,10 +8,11 @@ import json
 import os
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor, wait
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import msgspec
 from docker.errors import APIError
@@ -30,7 +31,7 @@ from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.roster import ChangingCluster, Roster
 from splitbrain.harness.core.errors import SplitbrainError, Unsupported
-from splitbrain.harness.core.fix_steps import REDIS_PASSWORD, Step
+from splitbrain.harness.core.fix_steps import REDIS_PASSWORD, REDIS_USER, Step
 from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.applying import CHANGE_APPLIED, CHANGE_DOUBT, AppliedChange, ChangeFollower
 from splitbrain.harness.core.protocols.copies import Copy
@@ -66,7 +67,7 @@ class CopyApplier:
         self._containers, self._roster, self._exits, self._leave_down = containers, roster, exits, leave_down
         self._emit = cluster.spec.emit
         self._calls = LimitedCalls(engine, lambda: cluster.is_hurried)
-        self._runner = StepRunner(engine, copy, cluster.spec.owner_pid, self._find_redis_password)
+        self._runner = StepRunner(engine, copy, cluster.spec.owner_pid, self._find_redis_login)
         self._services = json.loads(Path(self._change.file).read_bytes())["services"]
         self._waiting = [*self._change.steps, UP] if all(step.kind != "up" for step in self._change.steps) else list(self._change.steps)
         self._done: list[Step] = []
@@ -222,17 +223,17 @@ class CopyApplier:
         seen = inspect_containers(self._engine, nodes, with_data=True) if nodes else {}
         return {node.name: DataFolders(running[node.label], seen[node.name].data_folders) for node in nodes}
 
-    def _find_redis_password(self, container: Inspection) -> str:
-        """Return the password that the run's own clients use, else the exported one, else the likeliest that the container offers."""
+    def _find_redis_login(self, container: Inspection) -> Mapping[str, Any]:
+        """Return the login that the run's own clients use, else the exported one, else the likeliest that the container offers."""
         target, service = self._cluster.spec.target, get_service(container)
         if target.name == REDIS and service in self._list_tested_services():
-            return str(target.opt["password"])
+            return target.opt
         if exported := os.environ.get(REDIS_PASSWORD):
             register_secrets([exported])  # a step may print it
-            return exported
+            return {"user": os.environ.get(REDIS_USER), "password": exported}
         seen = inspect_containers(self._engine, [Node(service, 0, service, container["Name"].lstrip("/"))])
         logins = [login for instance in detect_instances(load_target_class(REDIS), seen).values() for login in instance.logins]
-        return min(logins, key=lambda login: login.order).options.get("password", "") if logins else ""
+        return min(logins, key=lambda login: login.order).options if logins else {}
 
     async def _settle_nodes(self, waiting: ChangeWait) -> None:
         """Report the services that have not come back, and take the other nodes as they are now."""

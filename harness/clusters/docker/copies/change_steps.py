@@ -23,11 +23,12 @@ from splitbrain.harness.clusters.docker.copies.program import Compose, quote_las
 from splitbrain.harness.clusters.docker.copies.starting import start_services
 from splitbrain.harness.clusters.docker.engine import Engine, format_api_error
 from splitbrain.harness.clusters.docker.exec_command import exec_in_container
-from splitbrain.harness.core.fix_steps import KEEP_CREATED, LOCK_KEY, REDIS_PASSWORD, START_ARGUMENTS, SUBCOMMANDS, Step
+from splitbrain.harness.core.fix_steps import KEEP_CREATED, LOCK_KEY, REDIS_PASSWORD, REDIS_USER, START_ARGUMENTS, SUBCOMMANDS, Step
 from splitbrain.harness.core.protocols.copies import Copy, PendingChange
 from splitbrain.harness.core.protocols.recreation import STEP_LIMIT_S
 
 Inspection = Mapping[str, Any]
+LOGIN_OPTIONS = {REDIS_USER: "user", REDIS_PASSWORD: "password"}
 LOGIN_REFUSALS = ("NOAUTH", "WRONGPASS", "AUTH failed")
 
 
@@ -51,10 +52,10 @@ def get_service(container: Inspection) -> str:
 
 
 class StepRunner:
-    """Runs the steps of one copy. `find_password` returns that of the Redis in a container, or ""."""
+    """Runs the steps of one copy. `find_login` returns the options `user` and `password` for the Redis in a container, if it has them."""
 
-    def __init__(self, engine: Engine, copy: Copy, owner_pid: int, find_password: Callable[[Inspection], str]) -> None:
-        self._engine, self._copy, self._owner_pid, self._find_password = engine, copy, owner_pid, find_password
+    def __init__(self, engine: Engine, copy: Copy, owner_pid: int, find_login: Callable[[Inspection], Mapping[str, Any]]) -> None:
+        self._engine, self._copy, self._owner_pid, self._find_login = engine, copy, owner_pid, find_login
         self._archives: dict[str, IO[bytes]] = {}
         self._files = contextlib.ExitStack()
         self._up_options: list[str] = []
@@ -126,8 +127,8 @@ class StepRunner:
         if container["State"]["Status"] != "running":
             raise StepFailed(f"{get_service(container)} is not running")
         # A step gets no other variable: it could ask for any secret of this machine.
-        password = self._find_password(container) if REDIS_PASSWORD in step.variables else ""
-        variables = {REDIS_PASSWORD: password} if password else {}
+        login = self._find_login(container) if REDIS_PASSWORD in step.variables else {}
+        variables = {name: str(login[option]) for name, option in LOGIN_OPTIONS.items() if name in step.variables and login.get(option)}
         if START_ARGUMENTS in step.variables:
             variables[START_ARGUMENTS] = " ".join(container["Args"])
         completed = exec_in_container(self._engine, container["Id"], step.arguments, variables, STEP_LIMIT_S, cancel)
@@ -140,7 +141,7 @@ class StepRunner:
         why = quote_last_words(completed)
         if REDIS_PASSWORD in step.variables and any(word in completed.stdout + completed.stderr for word in LOGIN_REFUSALS):
             raise StepFailed(f"{why}; export the password as {REDIS_PASSWORD}", is_certain=False)
-        if withheld := [name for name in step.variables if name not in (REDIS_PASSWORD, START_ARGUMENTS)]:
+        if withheld := [name for name in step.variables if name not in (*LOGIN_OPTIONS, START_ARGUMENTS)]:
             raise StepFailed(f"{why}; a rehearsal does not pass on {', '.join(withheld)}", is_certain=False)
         raise StepFailed(why)
 

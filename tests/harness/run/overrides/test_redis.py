@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.clusters.docker.launches import ServiceLaunch
-from splitbrain.harness.core.fix_steps import REDIS_PASSWORD, START_ARGUMENTS
+from splitbrain.harness.core.fix_steps import REDIS_PASSWORD, REDIS_USER, START_ARGUMENTS
 from splitbrain.harness.run.overrides.redis import LOGINS_CONFIRMED, list_checks, list_rewrites
 from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
 from testkit.harness.copies import write_compose
@@ -15,9 +15,9 @@ from tests.harness.run.overrides.made_up_parts import go_without_compose, instal
 
 PASSWORD = "walnut-4-lantern"
 LAUNCH = ServiceLaunch("db")
-# Each answer is in a file that is named after the question. Only a client with the right certificate gets any.
-CLIENT = """shift 2; given=; while [ "${1#--}" != "$1" ]; do case $1 in --cert|--key) given="$given $2"; shift;; esac; shift; done
-[ "$given" = "${CERTIFICATE:-}" ] && cat "$*" 2>/dev/null"""
+# Each answer is in a file that is named after the question. Only a client with the right credentials gets any.
+CLIENT = """shift 2; given=; while [ "${1#--}" != "$1" ]; do case $1 in --cert|--key|--user) given="$given $2"; shift;; esac; shift; done
+[ "$given" = "${CREDENTIALS:-}" ] && cat "$*" 2>/dev/null"""
 COMPLETE = "aof_enabled:1\r\naof_rewrite_in_progress:0\r\naof_last_bgrewrite_status:ok\r"
 MANIFEST = "appendonlydir/appendonly.aof.manifest"
 
@@ -73,7 +73,11 @@ def test_the_steps_end_if_a_login_may_exist_only_in_the_running_server(server, a
 @pytest.mark.parametrize("arguments", ["--tls-cert-file /c.pem --tls-key-file /k.pem --tls-key-file-pass x", "redis-server own.conf"])
 def test_the_client_speaks_tls_with_the_servers_certificate(arguments):
     Path("own.conf").write_text('tls-cert-file "/c.pem"\ntls-key-file /k.pem\n# tls-key-file redis.key\n')
-    assert succeeds(list_rewrites(LAUNCH, 1), {"info persistence": COMPLETE}, arguments, CERTIFICATE=" /c.pem /k.pem")
+    assert succeeds(list_rewrites(LAUNCH, 1), {"info persistence": COMPLETE}, arguments, CREDENTIALS=" /c.pem /k.pem")
+
+
+def test_the_client_logs_in_as_the_callers_user():
+    assert succeeds(list_checks(LAUNCH, 1), describe_server([]), CREDENTIALS=" admin", **{REDIS_USER: "admin"})
 
 
 @pytest.mark.parametrize("reply", [COMPLETE.replace("enabled:1", "enabled:0"), COMPLETE.replace(":ok", ":err"), "NOPERM"])
