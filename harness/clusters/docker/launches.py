@@ -40,6 +40,7 @@ class ServiceLaunch(msgspec.Struct, omit_defaults=True):
     program          the one that has `config_path`
     mounts           mount point -> whether it is in memory
     image_volumes    the VOLUMEs of its image
+    unlisted_volumes  those that Compose 1 does not hand on: it reads them from a record that only the classic builder fills
     server, port     the program of a Redis, Valkey or NATS, and the port of the first two, if its process shows them
     has_shell        whether it has /bin/sh
     has_tools        for Kafka: false for the native build, which comes without its command-line tools
@@ -56,6 +57,7 @@ class ServiceLaunch(msgspec.Struct, omit_defaults=True):
     program: str = ""
     mounts: dict[str, bool] = {}
     image_volumes: list[str] = []
+    unlisted_volumes: list[str] = []
     server: str = ""
     port: int = 0
     has_shell: bool = True
@@ -74,13 +76,16 @@ def describe_launches(engine: Engine, nodes: Sequence[Node]) -> dict[str, Any]:
 def _inspect(engine: Engine, node: Node) -> ServiceLaunch:
     container = engine.api.inspect_container(node.label)
     config = container["Config"]
-    image = engine.api.inspect_image(container["Image"]).get("Config") or {}
+    inspected_image = engine.api.inspect_image(container["Image"])
+    image = inspected_image.get("Config") or {}
     launch = ServiceLaunch(node.role, config["Image"], _keep_public(image.get("Entrypoint")), _keep_public(image.get("Cmd")))
     assignments = (text.partition("=") for text in config.get("Env") or ())
     launch.variables = [name for name, _, value in assignments if value]
     mounts = list_declared_mounts(engine, container)
     launch.mounts = {posixpath.normpath(point): bool(loss) for point, loss in mounts.items() if point != "/"}
     launch.image_volumes = sorted(map(posixpath.normpath, image.get("Volumes") or ()))
+    listed = map(posixpath.normpath, (inspected_image.get("ContainerConfig") or {}).get("Volumes") or ())
+    launch.unlisted_volumes = sorted(set(launch.image_volumes).difference(listed))
     processes = list_processes(engine, container)
     if title := next(filter(None, map(REDIS_TITLE.fullmatch, processes)), None):
         launch.server, launch.port = title[1], int(title[2])

@@ -123,7 +123,8 @@ def make_draft(folder: Path, project: Project, storage: Storage, fixes: Sequence
 def _describe_replaced(project: Project, storage: Storage, name: str, edited: Service | None, gets_append_only_file: bool) -> Replaced:
     new_volumes = list(map(posixpath.normpath, edited.volumes)) if edited else []
     settings, containers = project.model["services"].get(name, {}), count_containers(project.model, storage, name)
-    return Replaced(name, settings, containers, new_volumes, gets_append_only_file, list(edited.configs) if edited else [])
+    new_files = list(edited.configs) if edited else []
+    return Replaced(name, settings, containers, new_volumes, gets_append_only_file, new_files, project.compose.is_legacy)
 
 
 @contextlib.contextmanager

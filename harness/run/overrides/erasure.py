@@ -23,7 +23,7 @@ IN_TMPFS = "{folder} is in a tmpfs"
 IN_MEMORY = "the data is only in memory"
 MEMORY_STREAMS = "streams may be only in memory"
 NEW_VOLUME = "the new volume at {folder} starts empty"
-DETACHED = "the anonymous volume at {folder} is not handed on if the container is removed first"
+DETACHED = "the anonymous volume at {folder} is not handed on"
 HOST_NAMED_DATA = (
     "{service} names its data or its logs after the host name, which would change with the container; first set `hostname:` to the "
     "present one, which `docker inspect -f '{{{{.Config.Hostname}}}}' CONTAINER` prints, and run Splitbrain again before any `up`"
@@ -39,6 +39,7 @@ class Replaced(NamedTuple):
     new_volumes: Collection[str] = ()
     gets_append_only_file: bool = False
     new_files: Collection[str] = ()
+    has_compose_1: bool = False
 
 
 class Loss(NamedTuple):
@@ -125,12 +126,17 @@ class Storage:
         return {point: is_tmpfs for point, is_tmpfs in mounts.items() if point not in self._added.get(service.name, ())}
 
     def _list_detached(self, service: Replaced) -> list[str]:
-        """Return the points of the anonymous volumes that stay behind, since the steps remove a container that gets a new volume."""
-        if not service.new_volumes:
+        """Return the points of the anonymous volumes that stay behind. All do if the steps remove the container for a new volume."""
+        launch = self.launches.get(service.name, ServiceLaunch(service.name))
+        if service.new_volumes:
+            points = set(launch.image_volumes)
+        elif service.has_compose_1 and not service.settings.get("volumes_from"):
+            points = set(launch.unlisted_volumes)
+        else:
             return []
-        points = set(self.launches[service.name].image_volumes).difference(list_tmpfs_points(service.settings))
+        points.difference_update(list_tmpfs_points(service.settings))
         for mount in service.settings.get("volumes", ()):
-            if mount["type"] == "volume" and not mount.get("source"):
+            if service.new_volumes and mount["type"] == "volume" and not mount.get("source"):
                 points.add(get_target(mount))
             else:
                 points.discard(get_target(mount))

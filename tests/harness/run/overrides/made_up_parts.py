@@ -82,6 +82,8 @@ def go_without_compose(monkeypatch, version=(5, 0, 0)):
                 keys["volumes"] = list(map(_expand_mount, keys["volumes"]))
         return {"name": "shop", "services": services}
 
-    monkeypatch.setattr(project, "Compose", lambda: SimpleNamespace(program=["docker", "compose"], version=version))
+    monkeypatch.setattr(
+        project, "Compose", lambda: SimpleNamespace(program=["docker", "compose"], version=version, is_legacy=version[:1] == (1,))
+    )
     monkeypatch.setattr(project, "resolve_model", resolve)
     monkeypatch.setattr(draft, "compare_projects", lambda *_: None)

@@ -206,6 +206,16 @@ def test_the_steps_also_move_the_anonymous_volumes_that_removing_the_container_l
         assert [step.folder for step in override.steps if step.kind == kind] == ["/data", "/image", "/own"]
 
 
+@pytest.mark.parametrize(
+    ("version", "service", "kinds"), [((1, 29, 2), {}, MOVE), ((1, 29, 2), {"volumes": ["/data"]}, []), ((2, 40, 0), {}, [])]
+)
+def test_the_steps_move_an_images_volume_that_compose_1_would_leave_behind(monkeypatch, version, service, kinds):
+    go_without_compose(monkeypatch, version)
+    write_compose(Path(), {"db": service})
+    launch = POSTGRES | {"image_volumes": ["/data"], "unlisted_volumes": ["/data"]}
+    assert list_kinds(write(make_stored_part(mounts=["/data"], launch=launch))) == kinds
+
+
 def test_an_anonymous_volume_that_cannot_be_moved_is_named():
     launch = OFFICIAL | {"image_volumes": ["/other"]}
     override = write(make_stored_part(Change("volume", ("/data",)), mounts=["/other", "/other/my.conf"], launch=launch))
