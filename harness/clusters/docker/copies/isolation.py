@@ -166,15 +166,24 @@ def _list_volume_mounts(model: Model) -> list[Model]:
 
 
 def _merge_namesakes(model: Model) -> None:
-    """Use one key for volumes or networks with the same `name`, since they are one object in the original."""
-    volume_keys = {volume["name"]: key for key, volume in model["volumes"].items()}
+    """Use one key for volumes or networks that are one object in the original."""
+    volume_keys = {_identify_volume(volume): key for key, volume in model["volumes"].items()}
     for mount in _list_volume_mounts(model):
-        mount["source"] = volume_keys[model["volumes"][mount["source"]]["name"]]
+        mount["source"] = volume_keys[_identify_volume(model["volumes"][mount["source"]])]
     network_keys: dict[str, str] = {}
     for service in model["services"].values():
         for key in list(service.get("networks", ())):
             first_key = network_keys.setdefault(model["networks"][key]["name"], key)
             service["networks"][first_key] = service["networks"].pop(key)
+
+
+def _identify_volume(volume: Model) -> tuple[str, ...]:
+    """Return what is equal for volumes with the same files: the folder or export that they stand for, or else their name."""
+    options = volume.get("driver_opts", {})
+    if not options.get("device") or options.get("type") == "tmpfs":
+        return (volume["name"],)
+    mount_options = "bind" if "bind" in options.get("o", "") else options.get("o", "")  # those of an export have its server
+    return mount_options, options["device"].rstrip("/")
 
 
 def _isolate_volumes(blueprint: Blueprint) -> None:

@@ -107,6 +107,14 @@ def test_only_a_volume_in_memory_keeps_its_options_and_namesakes_stay_one():
     assert all(volume["name"].startswith("sb-abc123") for volume in model["volumes"].values())
 
 
+def test_volumes_that_stand_for_one_host_folder_stay_one():
+    folders = {"a": "/srv/data", "b": "/srv/data/", "c": "/srv/other"}
+    volumes = {key: {"driver_opts": {"type": "none", "o": "bind", "device": folder}} for key, folder in folders.items()}
+    model = isolate({key: {"volumes": [f"{key}:/data"]} for key in volumes}, volumes=volumes).model
+    a, b, c = (model["services"][key]["volumes"][0]["source"] for key in volumes)
+    assert a == b != c
+
+
 @pytest.mark.parametrize(("network", "is_fixed"), [({}, False), (POOL, True), ({"driver": "macvlan", **POOL}, False)])
 def test_only_the_subnet_of_a_bridge_is_kept(network, is_fixed):
     model = isolate({"db": {}}, networks={"default": network}).model
