@@ -110,7 +110,7 @@ def test_only_a_volume_in_memory_keeps_its_options_and_namesakes_stay_one():
 def test_volumes_that_stand_for_one_host_folder_stay_one():
     folders = {"a": "/srv/data", "b": "/srv/data/", "c": "/srv/other"}
     volumes = {key: {"driver_opts": {"type": "none", "o": "bind", "device": folder}} for key, folder in folders.items()}
-    model = isolate({key: {"volumes": [f"{key}:/data"]} for key in volumes}, volumes=volumes).model
+    model = isolate({key: {"volumes": [f"{key}:/data:rw"]} for key in volumes}, volumes=volumes).model
     a, b, c = (model["services"][key]["volumes"][0]["source"] for key in volumes)
     assert a == b != c
 
