@@ -3,6 +3,9 @@
 Without one, the Engine answers SERVFAIL. musl, the C library of Alpine images, ignores that and waits for 5 s, which can prevent a
 failover. The server is a container on the copy's networks, since the host's own firewall might drop queries to the host. The services must
 know its address when they are created, so those networks are created here, and Compose gets them as external ones.
+
+Some Engines pass on no query at all from an internal network. There the networks are not internal, but have no NAT. The firewall drops
+all that leaves them, as it does elsewhere, and without NAT no answer would find its way back.
 """
 
 from __future__ import annotations
@@ -26,6 +29,8 @@ from splitbrain.harness.clusters.docker.images import helper_tag
 RESOLVER_ROLE = "resolver"
 # Docker gives out addresses from the start of a subnet, and people choose the last one or a round number for a floating address.
 PREFERRED_POSITIONS = (*range(-13, -63, -1), *range(-2, -13, -1))
+FIRST_FORWARDING_ENGINE = (26, 1, 4)  # see `proxyDNS` in its libnetwork/resolver.go; distributions have put the restriction into old ones
+MASQUERADE = "com.docker.network.bridge.enable_ip_masquerade"
 ADDRESS_WORD = re.compile(r"\d+(?:\.\d+){3}|[0-9a-f]*:[0-9a-f]*:[0-9a-f:]+")
 
 
@@ -43,7 +48,8 @@ def start_resolver(engine: Engine, forms: Sequence[Blueprint]) -> dict[str, str]
     wishes = {key: wish for key in blueprint.model["networks"] if (wish := _choose_addresses(key, forms)) is not None}
     if not wishes:
         return {}
-    names = {key: _create_network(engine, blueprint, key) for key in wishes}
+    is_internal = _forwards_from_internal_networks(engine)
+    names = {key: _create_network(engine, blueprint, key, is_internal) for key in wishes}
     first, *others = wishes
     host = api.create_host_config(network_mode=names[first], cap_drop=["ALL"], cap_add=["NET_BIND_SERVICE"], log_config={"type": "none"})
     container = api.create_container(
@@ -119,16 +125,22 @@ def _drop_bridge_name(network: Model) -> Model:
     return network | {"driver_opts": network["driver_opts"] | {BRIDGE_NAME: ""}}
 
 
-def _create_network(engine: Engine, blueprint: Blueprint, key: str) -> str:
-    """Create a network of the model as Compose would, and return its name."""
+def _forwards_from_internal_networks(engine: Engine) -> bool:
+    release = re.match(r"(\d+)\.(\d+)\.(\d+)", str(engine.api.version()["Version"]))  # a build from source may have no number
+    return engine.is_podman or release is None or tuple(map(int, release.groups())) >= FIRST_FORWARDING_ENGINE
+
+
+def _create_network(engine: Engine, blueprint: Blueprint, key: str, is_internal: bool) -> str:
+    """Create a network of the model, and return its name."""
     network = blueprint.model["networks"][key]
+    options = network["driver_opts"] | ({} if is_internal else {MASQUERADE: "false"})
     pools = [IPAMPool(*map(pool.get, ("subnet", "ip_range", "gateway", "aux_addresses"))) for pool in _list_pools(network)]
     engine.api.create_network(
         network["name"],
         driver=network["driver"],
-        options={name: str(value) for name, value in network["driver_opts"].items()},
+        options={name: str(value) for name, value in options.items()},
         ipam=IPAMConfig(pool_configs=pools) if pools else None,
-        internal=network["internal"],
+        internal=is_internal,
         labels=network["labels"] | {PROJECT: blueprint.project, NETWORK_KEY: key},
         enable_ipv6=network.get("enable_ipv6"),
     )

@@ -10,7 +10,7 @@ import pytest
 from splitbrain.harness.clusters.docker.copies.lifecycle import open_copy
 from splitbrain.harness.clusters.docker.copies.networks import NO_RESOLVER, has_fixed_subnet
 from splitbrain.harness.clusters.docker.copies.program import Compose
-from splitbrain.harness.clusters.docker.copies.resolver import choose_spare_addresses, start_resolver, use_resolver
+from splitbrain.harness.clusters.docker.copies.resolver import MASQUERADE, choose_spare_addresses, start_resolver, use_resolver
 from splitbrain.harness.clusters.docker.copies.resolver_program import answer_query
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.images import ensure_images, helper_tag
@@ -41,10 +41,11 @@ def test_the_answer_is_that_the_name_does_not_exist(records):
     assert flags & RESPONSE and flags & AUTHORITATIVE
 
 
-def serve(*forms):
+def serve(*forms, version="28.0.1"):
     """Start the resolver on an imitated Engine. It gets the address 198.51.100.N on the Nth network."""
     names = [network["name"] for network in forms[0].model["networks"].values()]
-    engine = MagicMock()
+    engine = MagicMock(is_podman=False)
+    engine.api.version.return_value = {"Version": version}
     endpoints = {name: {"IPAddress": f"198.51.100.{number}"} for number, name in enumerate(names, 1)}
     engine.api.inspect_container.return_value = {"NetworkSettings": {"Networks": endpoints}}
     addresses = start_resolver(engine, forms)
@@ -61,6 +62,12 @@ def test_each_service_asks_the_resolver_on_an_internal_network_of_its_own():
     assert [call.kwargs["internal"] for call in api.create_network.call_args_list] == [True, True]
     assert has_fixed_subnet(blueprint.model)
     assert not blueprint.notes
+
+
+@pytest.mark.parametrize(("version", "is_internal"), [("20.10.24+dfsg1", False), ("26.1.0", False), ("26.1.5+dfsg1", True), ("dev", True)])
+def test_a_network_is_internal_or_else_has_no_nat(version, is_internal):
+    settings = serve(isolate({"db": {}}), version=version).create_network.call_args.kwargs
+    assert (settings["internal"], settings["options"].get(MASQUERADE)) == (is_internal, None if is_internal else "false")
 
 
 def test_a_network_that_an_override_redefines_is_left_to_compose():
