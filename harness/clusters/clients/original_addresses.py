@@ -16,6 +16,7 @@ from splitbrain.harness.core.protocols.target import Site
 from splitbrain.harness.core.util.procfs import SocketAddress
 
 CONNECT_TIMEOUT_S = 2.0
+LOOPBACK = "127.0.0.1"
 _guarded: list[OriginalAddresses] = []
 
 
@@ -42,8 +43,13 @@ class OriginalAddresses:
             return []
 
     def find_open(self) -> AdvertisedAddress | None:
-        """Return an advertised address that may be open outside the copy. Another machine is not probed, so its port counts as open."""
-        return next((each for (host, port), each in self._advertised.items() if not is_local(host) or _is_open(host, port)), None)
+        """Return an address that may be advertised, and open outside the copy. Another machine is not probed, so its port counts as open.
+
+        Each published port counts too, since a server may compute its address, or have it in its image.
+        """
+        published = [(LOOPBACK, AdvertisedAddress(each.service, LOOPBACK, each.host_port)) for each in self._published]
+        candidates = [*((host, each) for (host, _), each in self._advertised.items()), *published]
+        return next((each for host, each in candidates if not is_local(host) or _is_open(host, each.port)), None)
 
     def route(self, site: Site, host: str, port: int) -> SocketAddress:
         """Return where a client's connection must go. Raise OSError for an address of the original to which no single node corresponds."""

@@ -1,7 +1,7 @@
 """Keeps a user's own client from the original while it tests a copy, whose servers may advertise the original's addresses.
 
 Python's sockets are always confined to the copy (`docker/endpoints.py`), which covers the built-in targets and system files. A client
-program gets a gate. Any other client is refused if an advertised address is open outside the copy.
+program gets a gate. Any other client is refused if an advertised address or a published port is open outside the copy.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ def keep_from_original(target: Target, copy: Copy, say: Say) -> Iterator[None]:
 
 def _admit_unconfined(addresses: OriginalAddresses, reason: str, say: Say) -> None:
     if found := addresses.find_open():
-        problem = f"{found.source} advertises {found.host}:{found.port}, which leads outside the copy, and your client cannot be confined"
+        problem = f"{found.source} may advertise {found.host}:{found.port}, which is outside the copy, and your client cannot be confined"
         hint = f"stop what listens on port {found.port} during the run, or test a running project instead: --compose PROJECT"
         raise UsageError(f"{problem}: {reason}", "your client wrote nothing", hint)
     say(f"note: your client is not confined to the copy, and must use only the addresses that it is given: {reason}")

@@ -67,7 +67,8 @@ def test_targets_that_may_connect_outside_python(tmp_path, code, expected):
     assert has_own_clients(str(file)) == expected
 
 
-def test_program_without_a_gate_is_refused_only_while_the_port_is_open(tmp_path, monkeypatch):
+@pytest.mark.parametrize("is_in_the_files", [True, False])
+def test_program_without_a_gate_is_refused_only_while_the_port_is_open(is_in_the_files, tmp_path, monkeypatch):
     program = tmp_path / "client"
     program.write_text("""#!/bin/sh\necho '{"id": 1, "ok": ["Set"]}'\n""")
     program.chmod(0o755)
@@ -77,6 +78,8 @@ def test_program_without_a_gate_is_refused_only_while_the_port_is_open(tmp_path,
         original.bind(("127.0.0.1", 0))
         port = original.getsockname()[1]
         copy = Copy("", "", "", advertised=(AdvertisedAddress("a", "127.0.0.1", port),))
+        if not is_in_the_files:
+            copy = Copy("", "", "", original_ports=(PublishedPort(port, "a", 9092),))
         with keep_from_original(target, copy, print):
             assert get_program_route(SITE) is None
         original.listen()
