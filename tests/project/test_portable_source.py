@@ -53,6 +53,7 @@ ALLOWED = {
     "harness/clusters/docker/helper.py": {"/sys": ON_NODE},
     "harness/clusters/docker/inspector.py": {"/proc": ON_NODE},
     "harness/clusters/docker/locality.py": {"/proc": GUARDED, "socket.AF_NETLINK": GUARDED, "socket.NETLINK_ROUTE": GUARDED},
+    "harness/clusters/docker/rootless.py": {"/proc": ON_NODE},
     "harness/clusters/docker/sdk_output.py": {"/proc": ON_NODE},
     "harness/clusters/kubernetes/facts.py": {"/proc": ON_NODE},
     "harness/clusters/kubernetes/faults/leftovers.py": {"/proc": ON_NODE},
