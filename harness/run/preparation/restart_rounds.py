@@ -37,6 +37,14 @@ class Round(NamedTuple):
     is_kill: bool
     absence_s: float
 
+    def describe(self, all_nodes: Sequence[str]) -> str:
+        """Return a clause such as "all servers were killed"."""
+        if len(self.nodes) == 1:
+            subject = f"{self.nodes[0]} was"
+        else:
+            subject = "all servers were" if len(self.nodes) == len(all_nodes) else f"{format_name_list(self.nodes)} were"
+        return f"{subject} {'killed' if self.is_kill else 'stopped'}"
+
 
 class RestartRounds:
     """One trial. `system` is the original's, and `survey` returns the copy's under the same names, or raises SetupError."""
@@ -81,7 +89,7 @@ class RestartRounds:
         stand_in, original = self._stand_in, self._original
         ended = list(dict.fromkeys([*played.nodes, *(guest for name in played.nodes for guest in original.dependents[name])]))
         spared = [name for name in original.running if name not in ended]
-        when = f"on a copy, after a {'kill' if played.is_kill else 'stop'} of {format_name_list(played.nodes)}"
+        when = f"on a copy, after {played.describe(original.nodes)}"
         stand_in.end(ended, played.is_kill)
         clock.sleep(played.absence_s)
         own_problem = stand_in.find_exit(spared) or stand_in.start(ended) or self._await_health(original.nodes, spared)
