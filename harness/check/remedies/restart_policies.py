@@ -12,10 +12,6 @@ from splitbrain.harness.core.util.node_labels import find_nodes_event
 MECHANISM = "restart-policy"
 POLICY = "unless-stopped"
 COST = "a server that keeps crashing is restarted again and again, so watch for that"
-QUICK_RESTART_CAUTION = (
-    "With a restart policy, a primary that crashes returns before any failover, and its replicas copy what it has lost: "
-    "make its writes durable first"
-)
 
 
 def suggest_policy(host: Host, events: Events, cause: str = "") -> Fix | None:
@@ -32,9 +28,10 @@ def suggest_policy(host: Host, events: Events, cause: str = "") -> Fix | None:
         return Fix(says, action, MECHANISM, cost=COST, change=Change(obstacle="not all of these containers belong to a Compose project"))
     containers = [host.containers[name] for name in weak]
     settings = tuple(sorted({f"{each.service}={ANY_EXIT if each.is_in_deploy else POLICY}" for each in containers}))
-    caution = QUICK_RESTART_CAUTION if list_spreading_risks(events) else ""
-    cost = f"{COST}; and unless its writes are durable, a crash can then erase the replicas' data too" if caution else COST
-    return Fix(says, _describe_action(host, weak), MECHANISM, cost=cost, change=Change(RESTART_PROGRAM, settings, caution))
+    cost = COST
+    if list_spreading_risks(events):
+        cost += "; and unless its writes are durable, a crash can then erase the replicas' data too"
+    return Fix(says, _describe_action(host, weak), MECHANISM, cost=cost, change=Change(RESTART_PROGRAM, settings))
 
 
 def explain_unsafe_policy(change: Change, runs: Iterable[Events], written: Collection[str]) -> str:

@@ -199,7 +199,6 @@ def _name_workload(plan: Plan) -> Plan:
 
 def _write_fixes(run_end: single_run.RunEnd, request: Request) -> list[str]:
     """Write fix.yaml if settings of the servers explain an invalid run. Return the lines that say how to try it."""
-    from splitbrain.harness.core.fix_steps import format_steps
     from splitbrain.harness.report.failures import isolate_failure
     from splitbrain.harness.run.overrides.writing import write_override  # it loads Docker's SDK
 
@@ -212,7 +211,7 @@ def _write_fixes(run_end: single_run.RunEnd, request: Request) -> list[str]:
             lines += [f"in {override.file}: {action}" for action in override.applied]
             lines += [f"not in {override.file}: {action} ({why})" for action, why in override.unapplied.items()]
             lines += [f"caution: {caution}" for caution in override.cautions]
-            lines += format_steps(override.steps, override.compose)
+            lines += override.list_step_lines()
             lines.append(f"try the fix: {override.command}")
     return lines
 

@@ -12,6 +12,7 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.harness.check.remedies.fixes import list_companions
+from splitbrain.harness.check.remedies.restart_policies import explain_unsafe_policy
 from splitbrain.harness.core.fixes import Change, Fix, Override
 from splitbrain.harness.core.masking import MASK
 from splitbrain.harness.core.protocols.applying import APPLY
@@ -40,12 +41,13 @@ def write_override(
     `all_parts` tell where the services keep their data, since a restart policy also recreates those that have passed.
     """
     plan = plan.after_change()  # the fixes are for the project that the rows have seen
-    storage = Storage(map(_read_last_events, dict.fromkeys(part.path for part in (*all_parts, *parts))))
+    runs = list(map(_read_last_events, dict.fromkeys(part.path for part in (*all_parts, *parts))))
+    storage = Storage(runs)
     override = Override()
     copy_plan, project, draft = plan, None, None
     written: list[EditedFix] = []
     client_options: list[str] = []
-    fixes = list(_list_fixes(parts))
+    fixes = sorted(_list_fixes(parts), key=lambda each: _is_policy(each[0].change))  # a policy may be safe only with the others
     for fix, events in fixes:
         if fix.client:
             client_options += fix.options
@@ -56,6 +58,7 @@ def write_override(
                 copy_plan = _plan_copy(plan, events)
                 project = Project(copy_plan.copy_source, plan.compose)
             edited = _edit(fix, events)
+            _check_policy(edited.change, runs, written)
             draft = make_draft(folder, project, storage, [*written, edited])
         except Unwritable as error:
             override.unapplied[fix.action] = str(error)
@@ -74,6 +77,18 @@ def write_override(
     if override.file or client_options:
         override.command = format_command(plan, client_options, other_options)
     return override
+
+
+def _is_policy(change: Change | None) -> bool:
+    return change is not None and change.program == RESTART_PROGRAM
+
+
+def _check_policy(change: Change, runs: Sequence[Events], written: Sequence[EditedFix]) -> None:
+    """Raise Unwritable for a restart policy with which a crash would lose more data than before."""
+    if not _is_policy(change):
+        return
+    if why := explain_unsafe_policy(change, [list(run.values()) for run in runs], [fix.action for fix in written]):
+        raise Unwritable(why)
 
 
 def _read_last_events(run: str) -> Events:

@@ -107,6 +107,18 @@ def test_servers_that_share_a_data_folder_get_no_fix():
     assert not override.file and override.unapplied
 
 
+@pytest.mark.parametrize(("command", "is_written"), [("redis-server", True), ("/start.sh", False)])
+def test_a_restart_policy_is_written_only_with_the_fix_that_keeps_a_crash_from_emptying_the_replicas(command, is_written):
+    write_compose(Path(), {"redis": {"command": command}})
+    durable, roles = redis.NO_APPEND_ONLY_FILE, {"n1": "redis", "n2": "redis"}
+    nodes = {"event": "nodes", "nodes": list(roles), "roles": roles, "serving": list(roles)}
+    risks = {"event": "risks", "found": [{"risk": msgspec.to_builtins(durable), "client": False, "nodes": list(roles)}]}
+    part = make_part(services=roles.values(), events=[nodes, risks])
+    policy = Fix("it stays down", "Restart it", change=Change("restart", ("redis=always",)))
+    part.fixes = [policy, Fix(durable.says, durable.action, nodes=["n1", "n2"], change=durable.change)]
+    assert ("Restart it" in write(part).applied) is is_written
+
+
 def test_the_lock_of_one_override_does_not_open_another():
     for folder in ("run", "next"):
         write(make_part(folder=folder))
