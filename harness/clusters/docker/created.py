@@ -221,8 +221,16 @@ def remove_run(engine: Engine, run_id: str) -> tuple[int, list[str]]:
             removed += 1
         except APIError as error:
             if error.status_code != 404:
-                failures.append(f"volume {volume['Name']}: {format_api_error(error)}")
+                failures.append(f"volume {volume['Name']}: {_explain_kept_volume(error)}")
     return removed, failures
+
+
+def _explain_kept_volume(error: APIError) -> str:
+    """After a crash of the host, an older Engine's count of a device's mounts falls below zero (moby/moby issue 46508)."""
+    message = format_api_error(error)
+    if "has active mounts" in message:
+        return f"{message}; this Engine has miscounted them, so heal again after its next restart"
+    return message
 
 
 def _remove_networks(engine: Engine, run_id: str) -> tuple[int, list[str]]:

@@ -4,7 +4,7 @@ import json
 import socket
 import struct
 
-from docker.errors import NotFound
+from docker.errors import APIError, NotFound
 
 from splitbrain.harness.clusters.docker import volumes as docker_volumes
 from splitbrain.harness.clusters.docker.created import remove_run
@@ -72,6 +72,15 @@ def test_devices_are_freed_with_another_versions_helper():
     assert image == "splitbrain/helper:newer" and command[-3:] == ["volume", "drop", "r1"]
     assert "/dev:/dev" in host["binds"] and "b 7:* rmw" in host["device_cgroup_rules"]
     assert engine.removed == ["sb-r1-disks", "sb-r1-n1-data"]
+
+
+def test_a_volume_that_the_engine_has_miscounted_gets_a_way_out():
+    def remove_volume(name):
+        raise APIError("refused", explanation=f"remove {name}: volume has active mounts")
+
+    engine = RecordingEngine([helper_tag()], json.dumps({"removed": [], "left": []}))
+    engine.remove_volume = remove_volume
+    assert "restart" in remove_run(engine, "r1")[1][0]
 
 
 def test_this_versions_helper_is_preferred():
