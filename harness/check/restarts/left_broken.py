@@ -17,5 +17,6 @@ def check_left_broken(events: Sequence[Mapping[str, Any]]) -> dict[str, Verdict]
         return {}
     names = [event["container"] for event in broken]
     headline = f"{', '.join(names)} worked before the run, but not after it"
+    detail = f"it {broken[0]['problem']}" if len(broken) == 1 else "; ".join(event["says"] for event in broken)
     hint = f"read `docker logs --tail 30 {names[0]}`, and repair it; test a copy to leave the project alone: --compose FILE"
-    return {LEFT_BROKEN: Verdict("unknown", reasons=[Reason(LEFT_BROKEN, headline, "; ".join(event["says"] for event in broken), hint)])}
+    return {LEFT_BROKEN: Verdict("unknown", reasons=[Reason(LEFT_BROKEN, headline, detail, hint)])}
