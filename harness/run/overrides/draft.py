@@ -202,7 +202,7 @@ def _format_service(service: Service) -> dict[str, Any]:
 
 
 def _format_mount(mount: dict[str, Any]) -> str | dict[str, Any]:
-    # With a target such as `/data/`, only the short syntax replaces the user's mount in all versions of Compose.
-    if mount["target"] != posixpath.normpath(mount["target"]):
-        return f"{mount['source']}:{mount['target']}"
-    return mount
+    # With the long syntax, Compose 1 keeps whichever volume the old container had at that path, and cannot replace one at `/data/`.
+    if mount.get("read_only") or ":" in mount["target"]:
+        return mount
+    return f"{mount['source']}:{mount['target']}"

@@ -144,9 +144,9 @@ def test_the_override_gives_each_service_a_volume_of_its_own(tmp_path, monkeypat
     write(make_part(fix.change, services=("db1", "db2")))
     text = Path("run/fix.yaml").read_text()
     override = yaml.safe_load(text)
-    mounts = [mount for name in override["services"] for mount in read_changed(name=name)["volumes"]]
-    assert [mount["target"] for mount in mounts] == [DATA, DATA]
-    assert [mount["source"] for mount in mounts] == [key for key, volume in override["volumes"].items() if not volume]
+    mounts = [mount.split(":") for name in override["services"] for mount in read_changed(name=name)["volumes"]]
+    assert [target for _, target in mounts] == [DATA, DATA]
+    assert [source for source, _ in mounts] == [key for key, volume in override["volumes"].items() if not volume]
     assert is_locked()
     assert "can still be rescued" in text
 
@@ -161,7 +161,7 @@ def test_the_new_volume_is_never_one_that_the_project_has(tmp_path, monkeypatch,
         Path(name).write_text(yaml.safe_dump(document))
     (fix,) = list_volume_fixes(*take_down(db=ServiceStorage({"/data": IMAGE}, data_folders=["/data"])))
     assert write(make_part(fix.change)).unapplied == {}
-    assert [mount["source"] for mount in read_changed()["volumes"]] == ["db-data-fix-2"]
+    assert read_changed()["volumes"] == ["db-data-fix-2:/data"]
 
 
 @pytest.mark.parametrize("mount", [f"{DATA}/", {"type": "volume", "target": f"{DATA}/"}])

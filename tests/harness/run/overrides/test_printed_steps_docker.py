@@ -101,7 +101,8 @@ def test_mysql_in_its_images_anonymous_volume(project, monkeypatch):
         settings = "select concat_ws(' ', @@innodb_flush_log_at_trx_commit, @@sync_binlog, @@innodb_doublewrite)"
         assert ask_mysql(project, "db", settings) == ["1 1 ON"]
         (container,) = project.inspect()
-        assert [mount["Destination"] for mount in container["Mounts"] if project.name in mount.get("Name", "")] == ["/var/lib/mysql"]
+        named = [mount for mount in container["Mounts"] if project.name in mount.get("Name", "") and mount["RW"]]
+        assert [mount["Destination"] for mount in named] == ["/var/lib/mysql"]
         # This is why a setting that was persisted gets no flag.
         assert ask_mysql(project, "db", "set persist sync_binlog = 100", PERSISTED_SQL) == ["sync_binlog"]
         run("docker", "restart", container["Id"])
