@@ -64,6 +64,9 @@ class RestartRounds:
             stand_in.pause(nodes)
             clock.sleep(PAUSE_S)
             stand_in.resume(nodes)
+            if problem := stand_in.find_exit(self._original.bystanders):
+                why = f"on a copy, during a pause of the servers, {problem}"
+                return RestartEvidence(why, why)
         for each in self._list_rounds():
             if (refutation := self._play_round(each)) is not None:
                 return refutation

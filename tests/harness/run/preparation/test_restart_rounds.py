@@ -140,6 +140,11 @@ def test_an_application_that_does_not_outlast_an_outage_rules_out_partitions_too
     assert ("start", "app") not in copy.calls
 
 
+def test_an_exit_during_the_pause_is_not_blamed_on_a_kill(play):
+    _, copy = play({("pause", "primary"): lambda copy: copy.set_state("app", "running")})
+    assert {call for call, _ in copy.calls} == {"pause", "unpause"}
+
+
 def test_a_node_that_exits_without_its_peer_rules_out_partitions_too(play):
     evidence, _ = play({("stop", "primary"): lambda copy: copy.set_state("standby", "exited", 1)})
     assert "shop_standby" in evidence.against_absence
