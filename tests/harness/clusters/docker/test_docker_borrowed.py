@@ -32,7 +32,8 @@ for host in sys.argv[1:]:
     socket.create_connection((host, {PORT}), 0.9).close()
 print("ready", flush=True)
 while (word := server.accept()[0].recv(99)) != b"exit":
-    print(word.decode(), end="", flush=True)
+    if word:
+        print(word.decode(), flush=True)
 sys.exit(3)
 """
 
@@ -83,7 +84,7 @@ def get_address(container):
 
 
 def send(address, word):
-    with contextlib.suppress(OSError), socket.create_connection(address, 2) as connection:
+    with contextlib.suppress(OSError), socket.create_connection(address, 20) as connection:
         connection.sendall(word)
         connection.recv(1)  # the relay serves only callers that are still there
 
