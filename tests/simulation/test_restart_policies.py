@@ -3,6 +3,7 @@
 import pytest
 
 import splitbrain as sb
+from splitbrain.harness.check.remedies.restart_policies import COST
 from testkit.simulation import target
 from testkit.simulation.running import assess
 from testkit.simulation.stores import Store
@@ -70,7 +71,7 @@ def test_the_finding_does_not_stop_the_episodes(tmp_path):
 @pytest.mark.parametrize(
     ("nodes", "mechanism", "is_cautioned"), [(3, "crash", True), (3, "power-cut", False), (1, "crash", False)], ids=str
 )
-def test_the_cure_has_a_caution_where_a_quick_restart_could_empty_the_replicas(tmp_path, monkeypatch, nodes, mechanism, is_cautioned):
+def test_the_cure_costs_more_where_a_quick_restart_could_empty_the_replicas(tmp_path, monkeypatch, nodes, mechanism, is_cautioned):
     monkeypatch.setattr(target, "UNSYNCED", sb.Risk((mechanism,), "writes stay in memory", "Set syncs"))
     (cure,) = play_rows(tmp_path, Store(nodes=nodes, restart="no", syncs=False), "reboot").rows["reboot"].cures
-    assert bool(cure.change.caution) is is_cautioned
+    assert (cure.cost != COST) is is_cautioned

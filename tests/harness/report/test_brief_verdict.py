@@ -1,7 +1,6 @@
 """By default a verdict has a headline and about 16 lines, and `--details` has whatever that leaves out."""
 
 import asyncio
-import io
 import re
 import sys
 import tarfile
@@ -23,9 +22,12 @@ from splitbrain.harness.store.results import Results
 from testkit.harness.trial_logs import make_buggy_log, make_double_charge, make_log, make_valid_log
 from tests.checkers.corpora import CORPORA, MANIFEST
 from tests.harness.scripted_runs import run_cli
+from tests.harness.terminal import Terminal
 from tests.harness.verdict_cases import assert_brief, squeeze, write_stale_read
 
 ARCHIVES = [Path(__file__).parents[2] / "former" / "store-a617d447.tgz", *sorted(CORPORA.with_name("released").glob("runs-*.tgz"))]
+MAX_TABLE_ROWS = 50  # an assessment has its table and its findings, on one screen
+MAX_PART_ROWS = 18  # the long path of an assessment's part wraps in up to two commands
 MAX_HISTORY_BYTES = 100_000
 # Alerts are shown even beyond 16 lines. This run has four, and a fix of five lines, so only its other lines must fit.
 RUN_WITH_MANY_ALERTS = "20270102T060547-api-6b4da5"
@@ -43,6 +45,12 @@ def test_stored_runs_of_earlier_releases(archive, tmp_path, monkeypatch, capsys)
         results = msgspec.json.decode(run_cli(capsys, "show", folder, "--json")[1], type=Results)
         report = make_report(results)
         lines = report.format_run().splitlines()
+        if results.assessment:
+            assert count_rows(lines) <= MAX_TABLE_ROWS, report.format_run()
+            continue
+        if "parts" in folder.parts:
+            assert count_rows(lines) <= MAX_PART_ROWS, report.format_run()
+            continue
         if folder.name == RUN_WITH_MANY_ALERTS:
             alerts = [line for line in lines if line.removeprefix("  ").startswith(ALERT_LABELS)]
             assert len(alerts) == 4
@@ -129,11 +137,6 @@ def test_long_detail_goes_below_the_headline():
     results = make_results("unknown", Reason("cut-short", "the run was cut short", detail, "wait"), Reason("other", "a; b failed"))
     parts = [("UNKNOWN", "the run was cut short"), ("detail", detail), ("also", "a; b failed"), ("next step", "wait")]
     assert make_report(results).list_brief_parts() == parts
-
-
-class Terminal(io.StringIO):
-    def isatty(self):
-        return True
 
 
 def test_command_that_is_printed_above_the_live_view_is_not_broken(monkeypatch):

@@ -122,8 +122,8 @@ def test_a_pod_whose_volume_misses_the_data_is_not_restarted_even_by_its_probe(f
         mark = words[-2]
         return SimpleNamespace(code=0, stdout=f"A=1\0{mark}\n{mark}\ndb\0{mark} files\nl-wx------ 1 0 0 64 Jan  2 08:00 7 -> {file}\n")
 
-    spec = {"name": "db", "volumeMounts": [{"mountPath": "/data/"}], "livenessProbe": {"tcpSocket": {"port": 1}}}
-    container, _ = pod_facts._inspect_container(MagicMock(attempt=attempt), MagicMock(), spec, None)
+    spec = {"name": "db", "volumeMounts": [{"name": "data", "mountPath": "/data/"}], "livenessProbe": {"tcpSocket": {"port": 1}}}
+    container, *_ = pod_facts._inspect_container(MagicMock(attempt=attempt), MagicMock(), spec, None)
     assert list_withheld(Hazards(), add_data_risk(container)) == withheld
 
 

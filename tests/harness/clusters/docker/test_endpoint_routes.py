@@ -3,32 +3,13 @@
 import contextlib
 import socket
 import subprocess
-from types import SimpleNamespace
 
 import pytest
 
 from splitbrain.harness.clusters.clients.redirect import redirect_address
 from splitbrain.harness.clusters.docker import endpoints as docker_endpoints
-from splitbrain.harness.clusters.docker.endpoints import Endpoints
 from splitbrain.harness.clusters.docker.forwarder import Forwarder
-from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
-
-FIRST, SECOND, PORT = "127.0.66.2", "127.0.66.3", 4100
-NO_PID = 1 << 23  # above Linux's limit
-DOWN = ContainerSnapshot("id", False, False, 0, 137, "exited", False, (), {}, {}, False, "")
-
-
-def run_at(address):
-    return DOWN._replace(running=True, pid=1, addresses=(("net", address),), names=("db",), subnets=(f"{address}/24",))
-
-
-@pytest.fixture
-def endpoints(monkeypatch, request):
-    monkeypatch.setattr(docker_endpoints, "is_started_here", lambda snapshot: True)
-    monkeypatch.setattr(docker_endpoints, "is_routed_to_bridge", lambda snapshot: True)
-    engine = SimpleNamespace(hides_addresses=False, translate_errors=contextlib.nullcontext)
-    with contextlib.closing(Endpoints(engine, "run", 0, **getattr(request, "param", {}))) as endpoints:
-        yield endpoints
+from tests.harness.clusters.docker.snapshots import DOWN, FIRST, NO_PID, PORT, SECOND, run_at
 
 
 @pytest.mark.parametrize("proof", ["is_started_here", "is_routed_to_bridge"])

@@ -15,13 +15,13 @@ from splitbrain.harness.core.protocols.target import Node
 from splitbrain.nemeses.agent.links.cuts import Cut, Cuts
 from splitbrain.nemeses.agent.links.selection import Link
 from splitbrain.targets.program import client as program_client
-from tests.harness.clusters.docker.test_endpoint_routes import DOWN, FIRST, NO_PID, PORT, SECOND, endpoints, run_at  # noqa: F401
+from tests.harness.clusters.docker.snapshots import DOWN, FIRST, NO_PID, PORT, SECOND, run_at
 
 NODE = Node("n1", 0)
 
 
 @pytest.fixture
-def site(endpoints):  # noqa: F811
+def site(endpoints):
     site = DockerSite()
     site.spec, site._endpoints = SimpleNamespace(attach=Attach("shop")), endpoints
     endpoints.follow("n1", run_at(FIRST))

@@ -25,6 +25,7 @@ from splitbrain.harness.store.runs import create_run_folder
 from splitbrain.targets.database import find_run_ids
 from splitbrain.targets.mariadb.url import read_mysql_url
 from testkit.servers import find_free_port
+from tests.harness.terminal import Terminal
 
 
 @pytest.fixture(autouse=True)
@@ -112,11 +113,6 @@ def test_impossible_run_is_refused_before_it_connects(arguments, says, capsys, t
     (tmp_path / "in-node.toml").write_text('[[line]]\nat = "1s"\nfault = "command"\ntarget = "n1"\nrun = "true"\n')
     assert main(["run", f"redis://127.0.0.1:{find_free_port()}", *arguments.split()]) == 254
     assert says in capsys.readouterr().err
-
-
-class Terminal(io.StringIO):
-    def isatty(self):
-        return True
 
 
 @pytest.mark.parametrize(("answer", "agrees"), [("y\n", True), ("\n", False), ("", False), (None, False)])

@@ -41,7 +41,7 @@ from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.plan import Plan, format_plan, plan_from_mapping
 from splitbrain.harness.store.resolve import make_target
 from splitbrain.targets.preflight_errors import diagnose_no_answer
-from tests.harness.clusters.url.test_urls import Terminal
+from tests.harness.terminal import Terminal
 from tests.nemeses.schedule_drivers import make_driver
 
 REACH = Survey(reaches=("the replica db2",), hidden=("triggers, without the privilege TRIGGER",))

@@ -4,29 +4,18 @@ import json
 import os
 import re
 import socket
-from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.clusters.docker.copies import host_files
 from splitbrain.harness.clusters.docker.copies.binds import STAGE
-from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
-from splitbrain.harness.clusters.docker.copies.long_syntax import normalize_model
 from splitbrain.harness.clusters.docker.copies.networks import has_fixed_subnet
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.copies import CopySource
+from tests.harness.clusters.docker.copies.isolated import POOL, isolate
 
-POOL = {"ipam": {"config": [{"subnet": "192.0.2.0/24"}]}}
 OUTSIDE = {
     "networks": {"lan": {"driver": "macvlan", **POOL}, "net": {"external": True, "name": "host"}},
     "secrets": {"key": {"external": True}},
 }
-
-
-def isolate(services, without=(), survey=host_files.survey_paths, **sections):
-    model = json.loads(json.dumps({"name": "shop", "services": services, **sections}))
-    normalize_model(model, Path("/shop"))
-    return isolate_model(model, CopySource(("/shop/compose.yaml",), without=tuple(without)), "abc123", survey)
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.run.overrides.project import Project
-from tests.harness.clusters.docker.copies.test_copy_isolation import isolate
+from tests.harness.clusters.docker.copies.isolated import isolate
 
 WSL_MOUNTS = "/run/desktop/mnt/host/wsl/docker-desktop-bind-mounts/Ubuntu"
 # Like the snap's, it sees only the home folder's visible files.

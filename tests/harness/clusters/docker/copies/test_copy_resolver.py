@@ -17,7 +17,7 @@ from splitbrain.harness.clusters.docker.images import ensure_images, helper_tag
 from splitbrain.harness.core.protocols.copies import CopySource
 from testkit.harness.copies import COMPOSE_VERSIONS, use_compose, write_compose
 from testkit.harness.docker_clusters import docker_unavailable_reason
-from tests.harness.clusters.docker.copies.test_copy_isolation import POOL, isolate
+from tests.harness.clusters.docker.copies.isolated import POOL, isolate
 
 QUESTION = b"\x06redis1\x04shop\0\0\x1c\0\x01"
 EDNS_RECORD = b"\0\0\x29\x04\xd0\0\0\0\0\0\0"
