@@ -98,6 +98,7 @@ nav:
       - guides/shrink.md
       - guides/troubleshooting.md
       - concepts/safety.md
+      - guides/clean-up.md
   - Your system:
       - systems/index.md
       - systems/kafka.md
@@ -122,6 +123,7 @@ nav:
       - reference/workloads.md
       - reference/faults.md
       - concepts/faults.md
+      - reference/guards.md
       - reference/schedules.md
       - reference/system-files.md
       - concepts/consistency.md

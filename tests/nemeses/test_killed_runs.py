@@ -1,4 +1,4 @@
-"""Whichever process of a run is killed, its faults end, apart from those that docs/concepts/safety.md leaves to `splitbrain heal`."""
+"""Whichever process of a run is killed, its faults end, apart from those that docs/guides/clean-up.md leaves to `splitbrain heal`."""
 
 import contextlib
 import json
@@ -115,6 +115,7 @@ def kill_at_once(pids):
 
 @pytest.mark.parametrize("first", range(0, len(SCHEDULE_LINES), 3))
 @pytest.mark.parametrize("cluster", CLUSTERS)
+@pytest.mark.promise(name="healed")
 def test_faults_end_if_the_harness_is_killed_at_any_moment(cluster, first, tmp_path):
     with start_run(tmp_path, cluster, SCHEDULE_LINES[first:] + SCHEDULE_LINES[:first], 60) as run:
         assert wait_until_false(lambda: not run.list_injected(), 25)
@@ -150,6 +151,7 @@ def test_link_faults_expire_if_the_agent_and_its_watchdog_are_both_killed(cluste
 
 
 @pytest.mark.parametrize("cluster", CLUSTERS)
+@pytest.mark.promise(name="healed")
 def test_heal_undoes_the_rest_if_all_processes_are_killed(cluster, tmp_path):
     with start_lasting_faults(tmp_path, cluster) as run:
         lasting = run.find_effects() & NEED_HEAL

@@ -87,6 +87,7 @@ def user(system, tmp_path):
     return User(tmp_path, system)
 
 
+@pytest.mark.promise(name="data-removed")
 def test_a_default_run_is_valid_and_each_fault_reaches_the_clients(system, user):
     before = system.snapshot()
     assert user.call("look", system.url)[0] == 0

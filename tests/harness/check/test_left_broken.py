@@ -13,6 +13,7 @@ def play_breaking_app(assessment, failure, is_borrowed):
 
 
 @pytest.mark.parametrize(("is_borrowed", "valid"), [(True, "unknown"), (False, True)], ids=["attached", "copy"])
+@pytest.mark.promise(name="own-stops-only")
 def test_a_run_that_breaks_a_borrowed_container_does_not_pass(tmp_path, is_borrowed, valid):
     assert play_breaking_app(SimulatedAssessment(tmp_path), "primary-kill", is_borrowed).valid == valid
 

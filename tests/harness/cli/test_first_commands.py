@@ -91,6 +91,7 @@ def test_other_commands_start_no_copy(parse, line):
 
 @pytest.mark.parametrize("command", COMMANDS)
 @pytest.mark.parametrize("name", ["db", "My Shop"])
+@pytest.mark.promise(name="path-is-copy")
 def test_a_name_that_a_folder_has_too_is_refused_with_both_spellings(parse, capsys, command, name):
     Path(name).mkdir(exist_ok=True)
     Path(name, "docker-compose.yml").write_text("services:\n")
@@ -104,6 +105,7 @@ def test_a_name_that_a_folder_has_too_is_refused_with_both_spellings(parse, caps
 
 @pytest.mark.parametrize("command", COMMANDS)
 @pytest.mark.parametrize("value", ["missing/", "src/", "project:", "project:db/", "project:compose.yaml"])
+@pytest.mark.promise(name="path-is-copy")
 def test_a_path_never_attaches(parse, command, value):
     assert parse(f"{command} --compose {value}") is None
 

@@ -26,6 +26,7 @@ def history(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("command", COMMANDS)
+@pytest.mark.promise(name="own-output")
 def test_a_file_of_another_kind_is_never_replaced(command):
     output = Path(command.split()[-1])
     output.write_text('{"name": "shop"}\n')
@@ -45,6 +46,7 @@ def test_a_command_can_be_repeated(command):
     "command",
     ["check --junit FILE in.edn", "convert FILE FILE", "convert run FILE", "convert FILE link.jsonl", "explain run --minimize --out FILE"],
 )
+@pytest.mark.promise(name="own-output")
 def test_an_input_is_never_replaced(command):
     file = Path("run/history.jsonl")
     file.parent.mkdir()

@@ -120,6 +120,7 @@ def test_nothing_is_saved_or_recorded_without_consent(script, capfd):
 
 
 @pytest.mark.parametrize("options", [(), ("--allow", "pay.example")])
+@pytest.mark.promise(name="no-real-mail")
 def test_yes_is_no_consent_to_what_a_running_project_may_send(script, capfd, options):
     assert script("--yes", *options, "--", "true", "hunter2", where=["--compose", "shop"]) == (254, [])
     said = capfd.readouterr().err
@@ -127,6 +128,7 @@ def test_yes_is_no_consent_to_what_a_running_project_may_send(script, capfd, opt
     assert ("pay.example" in said) == bool(options)
 
 
+@pytest.mark.promise(name="restorable-only")
 def test_a_running_project_with_data_that_is_not_restored_is_refused_despite_all_consent(script, capfd, monkeypatch):
     monkeypatch.setattr(State, "list_lasting", lambda _: ["what rabbitmq holds is not restored"])
     assert script("--yes", "--", "true") == (254, ["close"])
@@ -160,6 +162,7 @@ def test_a_copy_takes_over_the_published_ports_and_needs_no_consent(script, copy
     assert script("--", "true", where=["shop.yaml"]) == (2, ["started", "80>api:8000", "begin", '["true"]', "close", "removed"])
 
 
+@pytest.mark.promise(name="nothing-leaves")
 def test_no_request_is_recorded_for_a_copy_while_it_could_reach_something_else(script, copy, capfd):
     copy.ports.append(PublishedPort(TAKEN_PORT, "admin", 8000))
     code, events = script("--", "true", where=["shop.yaml"])

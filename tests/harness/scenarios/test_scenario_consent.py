@@ -43,6 +43,7 @@ def run(line):
 
 
 @pytest.mark.parametrize("where", ["--compose shop", "--containers shop-api-1", "--label app=shop", PODS])
+@pytest.mark.promise(name="no-real-mail")
 def test_a_running_application_needs_its_own_consent(started, capsys, where):
     assert run(where) == 254 and not started
     assert "--yes-outside" in capsys.readouterr().err

@@ -31,6 +31,7 @@ def read_mode(path):
     return stat.S_IMODE(path.stat().st_mode)
 
 
+@pytest.mark.promise(name="private-store")
 def test_a_new_store_is_private_and_ignored_by_git(project):
     run = create_run_folder(project / "out" / "store", Plan("etcd"), "abc123")
     (project / "out" / "notes.txt").touch()
@@ -38,6 +39,7 @@ def test_a_new_store_is_private_and_ignored_by_git(project):
     assert list_untracked() == ["out/notes.txt"]
 
 
+@pytest.mark.promise(name="private-store")
 def test_in_a_folder_of_the_user_only_the_run_is_protected(project):
     (project / "compose.yaml").touch()
     run = create_run_folder(project, Plan("etcd"), "abc123")

@@ -95,6 +95,7 @@ def restore(request, docker, claims, tmp_path):
     return start_and_list
 
 
+@pytest.mark.promise(name="own-stops-only")
 def test_only_what_a_fault_stopped_is_started(docker, claims, restore):
     claims.claim_stops(["db"])
     docker.end("db")
@@ -157,6 +158,7 @@ def test_claims_go_with_the_record(docker, claims):
 
 
 @pytest.mark.parametrize("label", [SWARM, KUBELET])
+@pytest.mark.promise(name="swarm-untouched")
 def test_an_orchestrators_container_is_neither_ended_nor_started(docker, claims, restore, label):
     docker.containers["db"]["Config"]["Labels"][label] = "x"
     with pytest.raises(Unsupported):

@@ -48,6 +48,7 @@ def test_the_run_hears_of_any_container_that_joins_a_network():
 
 
 @pytest.mark.parametrize(("is_displaced", "blocked"), [(False, {(FIRST, SECOND)}), (True, set())])
+@pytest.mark.promise(name="strangers-spared")
 def test_a_partition_keeps_a_stopped_nodes_address_only_until_it_is_taken(is_displaced, blocked):
     cuts = Cuts(MagicMock(), MagicMock())
     cuts._faults["1"] = Cut([Link("n1", "n2", ((FIRST, SECOND),), (), "")], 0.0, {})
@@ -63,6 +64,7 @@ def test_a_command_that_follows_no_events_is_not_given_the_address_of_an_ended_c
     assert site.endpoint(NODE, PORT) != (FIRST, PORT)
 
 
+@pytest.mark.promise(name="strangers-spared")
 def test_the_relay_is_given_no_address_that_a_stranger_can_take(site):
     relay = ClientRelay(MagicMock())
     relay.endpoint = lambda home, node, port, to: to
@@ -70,6 +72,7 @@ def test_the_relay_is_given_no_address_that_a_stranger_can_take(site):
 
 
 @pytest.mark.parametrize("obstacle", ["", "it needs sudo"], ids=["behind a gate", "without a gate"])
+@pytest.mark.promise(name="strangers-spared")
 async def test_a_client_program_cannot_reach_a_stopped_nodes_address(site, monkeypatch, obstacle):
     monkeypatch.setattr(program_client, "try_behind_gate", lambda program: obstacle)
     client = program_client.ProgramClient(SimpleNamespace(site=site))

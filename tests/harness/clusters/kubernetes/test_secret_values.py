@@ -18,6 +18,7 @@ def execute_here(*words):
 
 
 @pytest.mark.parametrize("has_shell", [True, False])
+@pytest.mark.promise(name="masked")
 def test_values_from_secrets_are_masked(tmp_path, has_shell):
     files = {"licence": "File7Hq2Lx9\n", "username": "keeper"}
     for name, text in files.items():

@@ -271,6 +271,7 @@ for port in (22, 7000):
 
 
 @in_loop
+@pytest.mark.promise(name="ports-closed")
 async def test_only_peers_and_the_controller_reach_a_service_even_if_its_firewall_is_killed(cluster, hosts):
     knock = KNOCK.format(hosts.addresses["n2"])
     image = hosts.containers["n1"].image

@@ -30,6 +30,7 @@ def make_directory(folder, name, file):
         ("splitbrain-202501", "dump.sql", set()),
     ],
 )
+@pytest.mark.promise(name="own-folders")
 def test_a_directory_needs_a_runs_id_and_its_agent(folder, name, file, found):
     make_directory(folder, name, file)
     assert sweep.runs_with_leftovers() == found

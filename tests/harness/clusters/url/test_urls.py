@@ -119,6 +119,7 @@ def test_impossible_run_is_refused_before_it_connects(arguments, says, capsys, t
 @pytest.mark.parametrize(
     "url", ["redis://db.invalid", "redis://localhost", "redis://127.0.0.1:6000", "redis://[::1]", "unix:///run/r.sock"]
 )
+@pytest.mark.promise(name="asks-first")
 def test_every_server_needs_consent_also_on_loopback(url, answer, agrees, monkeypatch):
     target = load(url)  # nothing connects
     monkeypatch.setattr(sys, "stdin", io.StringIO("y\n") if answer is None else Terminal(answer))

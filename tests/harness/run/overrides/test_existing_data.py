@@ -60,6 +60,7 @@ def list_kinds(override):
         ({"folder": "/opt/kafka/logs/own", "mounts": ["/opt/kafka/config"]}, "/opt/kafka/logs"),
     ],
 )
+@pytest.mark.promise(name="plain-up")
 def test_data_in_no_volume_locks_the_override_and_is_moved(storage, saved):
     override = write(make_stored_part(**storage))
     first, second = override.cautions
@@ -101,6 +102,7 @@ def test_the_files_of_an_application_are_kept_before_its_container_is_replaced(a
     assert is_locked() is bool(kept)
 
 
+@pytest.mark.promise(name="no-shared-folder")
 def test_servers_that_share_a_data_folder_get_no_fix():
     shared = msgspec.to_builtins([SharedData({"db": "/data", "other": "/data"}, ["dump.rdb"])])
     override = write(make_part(events=[{"event": "subject", "shared_data": shared}]))

@@ -66,6 +66,7 @@ def describe_server(calls, password="", users="default"):
         (describe_server([]) | {"info replication": "master_link_status:down"}, "redis-server", {}, False),
     ],
 )
+@pytest.mark.promise(name="logins-kept")
 def test_the_steps_end_if_a_login_may_exist_only_in_the_running_server(server, arguments, variables, passes):
     assert succeeds(list_checks(LAUNCH, 1), server, arguments, **variables) is passes
 

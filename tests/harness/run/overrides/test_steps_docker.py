@@ -25,6 +25,7 @@ def run(*words):
 
 
 @pytest.mark.parametrize("version", COMPOSE_VERSIONS)
+@pytest.mark.promise(name="plain-up")
 def test_a_plain_up_is_refused_and_the_steps_keep_the_keys_of_redis(tmp_path, monkeypatch, version):
     if why := docker_unavailable_reason():
         pytest.skip(why)

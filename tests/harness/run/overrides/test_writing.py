@@ -287,6 +287,7 @@ def test_an_included_script_with_variables_is_not_repeated_even_if_they_are_unse
     assert not override.file and "included" in override.unapplied["Fix it"]
 
 
+@pytest.mark.promise(name="self-contained")
 def test_patronis_file_is_replaced_by_a_changed_copy_inside_the_override():
     launch = {"config_path": "/home/postgres0.yml", "config_text": "bootstrap: {dcs: {ttl: 5}}"}
     (use,) = change_service({}, SYNCHRONOUS, launch)["configs"]

@@ -133,6 +133,7 @@ def test_a_run_by_url_needs_consent_and_is_as_gentle_on_loopback(system, capsys,
 @every_command
 @pytest.mark.parametrize("words", ["--compose shop", "postgres --compose shop", "--label shop", "--containers shop"])
 @pytest.mark.parametrize(("answer", "more", "writes"), [("y", [], True), ("", [], False), ("", ["--yes"], True), (None, [], True)])
+@pytest.mark.promise(name="announced")
 def test_an_attached_run_says_so_and_asks_at_a_terminal(system, monkeypatch, mode, words, answer, more, writes):
     system.answers = [Survey()]
     monkeypatch.setattr(sys, "stdin", io.StringIO() if answer is None else Terminal(f"{answer}\n"))
@@ -145,6 +146,7 @@ def test_an_attached_run_says_so_and_asks_at_a_terminal(system, monkeypatch, mod
 
 @pytest.mark.parametrize("place", ["compose", "named"])
 @every_command
+@pytest.mark.promise(name="preflight")
 def test_reach_is_shown_and_only_a_risk_needs_consent_in_a_script(system, capsys, place, mode):
     words = [*system.places[place], *mode]
     for survey, more, writes in ((REACH, [], True), (RISK, [], False), (RISK, ["--yes"], True)):
@@ -157,6 +159,7 @@ def test_reach_is_shown_and_only_a_risk_needs_consent_in_a_script(system, capsys
 
 @everywhere
 @every_command
+@pytest.mark.promise(name="preflight")
 def test_unsafe_system_is_refused_even_with_yes(system, capsys, place, mode):
     system.answers = [Survey(unsafe="the replica would stop", way_out="use another database")]
     assert not system.run(*system.places[place], *mode, "--yes")

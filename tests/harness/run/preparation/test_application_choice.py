@@ -96,6 +96,7 @@ def test_faults_go_to_the_database_only_if_the_target_is_an_application(choose, 
     ],
 )
 @pytest.mark.parametrize("is_series", [False, True])
+@pytest.mark.promise(name="no-real-mail")
 def test_yes_is_no_consent_to_what_a_running_application_may_send(choose, containers, settings, is_series):
     with pytest.raises(UsageError, match="real mail") as refusal:
         choose(containers, **settings, asked={"confirmed": True, "is_series": is_series})

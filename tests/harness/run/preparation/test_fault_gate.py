@@ -102,6 +102,7 @@ def test_every_fault_in_every_way(project, capsys, fault, ask, again):
 
 @pytest.mark.parametrize("options", [{"nemesis": ["default"]}, {"nemesis": ["all"]}, {"schedule": "default"}, {"schedule": "mix"}])
 @pytest.mark.parametrize("survey", [IN_MEMORY, Survey(losing={"kill": "fsync is off"}), None], ids=["consequence", "name", "no survey"])
+@pytest.mark.promise(name="data-spared")
 def test_the_built_in_choices_spare_the_data_even_with_yes(project, monkeypatch, options, survey):
     project.survey = survey
     if survey is None:

@@ -54,6 +54,7 @@ def list_chosen(project):
 
 @pytest.mark.parametrize("ask", [ways.by_mix, ways.by_episode, ways.by_fallback, ways.by_search])
 @pytest.mark.parametrize(("shown", "is_injected"), [(WHOLE, True), (STAYS_DOWN, False), (SetupError("no copy starts"), False)])
+@pytest.mark.promise(name="returns-whole")
 def test_a_process_is_ended_only_after_a_copy_has_returned_whole(project, ask, shown, is_injected):
     project.trial.side_effect = [shown]  # a second trial would fail the test
     ask(project, "kill")
@@ -96,6 +97,7 @@ def test_a_line_that_kills_is_no_consent_to_a_mix_that_does(project):
 
 
 @pytest.mark.parametrize(("shown", "chosen"), [(WHOLE, {"kill", "stop", "partition", "pause"}), (APPLICATION_EXITS, set())])
+@pytest.mark.promise(name="others-stay-up")
 def test_a_fault_that_would_end_another_container_is_omitted(project, shown, chosen):
     project.running, project.trial.return_value = make_project(ways.NODES, ["app"]), shown
     assert list_chosen(project) == chosen
@@ -115,11 +117,13 @@ def test_until_a_server_is_detected_any_other_service_may_be_an_application(proj
     assert found.against_restart and bool(found.against_absence) is is_doubted
 
 
+@pytest.mark.promise(name="returns-whole")
 def test_pods_are_restarted_only_by_name():
     found = evidence.gather_evidence(Plan("etcd", context="lab", namespace="shop"), ProjectReport([], {}), None, evidence.Trial.MADE)
     assert found.against_restart and not found.against_absence
 
 
+@pytest.mark.promise(name="returns-whole")
 def test_a_host_port_that_docker_assigned_is_kept(project):
     project.seen["n1"] = replace(project.seen["n1"], on_restart=("a restart changes its host port",))
     assert list_chosen(project) == {"partition", "pause"}
@@ -142,6 +146,7 @@ def test_another_cluster_of_the_project_is_not_partitioned(project):
     [({"limit": "1"}, True), ({"limit": None}, True), ({"limit": "2"}, False), ({"limit": "1", "user": ""}, False), (OSError(), False)],
     ids=["same", "stored", "changed", "added", "unreadable"],
 )
+@pytest.mark.promise(name="returns-whole")
 def test_a_setting_that_a_restart_would_undo_is_kept(project, monkeypatch, present, is_killed):
     settings = [{"limit": "1"}]
 

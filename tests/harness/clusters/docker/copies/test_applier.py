@@ -156,6 +156,7 @@ def play_locked(rehearsal, monkeypatch, plain_up):
     return rehearsal.play(Step("confirm", "Save", ("db",)), Step("unlock", "Unlock"), locked_file="locked.json")
 
 
+@pytest.mark.promise(name="plain-up")
 def test_a_locked_override_is_rehearsed_with_a_plain_up_and_then_with_its_steps(rehearsal, monkeypatch):
     plain_up = MagicMock(return_value=REFUSAL)
     change = play_locked(rehearsal, monkeypatch, plain_up)[CHANGE_APPLIED]

@@ -281,6 +281,7 @@ def start(monkeypatch, tmp_path):
     return start
 
 
+@pytest.mark.promise(name="stays-down")
 def test_no_container_of_a_copy_starts_without_the_firewall(start):
     start.run({"db": DB, "job": DB | {"network_mode": "none"}})
     services = start.blueprint.model["services"]

@@ -43,6 +43,7 @@ OUTSIDE = {
         ("networks", {"lan": {"ipv4_address": "192.0.2.5"}}),
     ],
 )
+@pytest.mark.promise(name="shares-nothing")
 def test_a_way_out_is_refused_until_its_services_are_left_out(key, value):
     services = {
         "db": {"depends_on": {"one": {}}, "links": ["one:1"]},
@@ -111,6 +112,7 @@ def test_only_the_subnet_of_a_bridge_is_kept(network, is_fixed):
     assert model["networks"]["default"]["internal"]
 
 
+@pytest.mark.promise(name="shares-nothing")
 def test_only_what_nobody_writes_is_shared(tmp_path):
     for name in ("data", "conf"):
         (tmp_path / name).mkdir()

@@ -37,6 +37,7 @@ def give_away(device, image):
 
 
 @pytest.mark.parametrize("version", COMPOSE_VERSIONS)
+@pytest.mark.promise(name="stays-down")
 def test_an_abandoned_copy_cannot_start_after_a_reboot(version, tmp_path, monkeypatch):
     if why := docker_unavailable_reason():
         pytest.skip(why)

@@ -65,6 +65,7 @@ def test_each_service_asks_the_resolver_on_an_internal_network_of_its_own():
 
 
 @pytest.mark.parametrize(("version", "is_internal"), [("20.10.24+dfsg1", False), ("26.1.0", False), ("26.1.5+dfsg1", True), ("dev", True)])
+@pytest.mark.promise(name="nothing-leaves")
 def test_a_network_is_internal_or_else_has_no_nat(version, is_internal):
     settings = serve(isolate({"db": {}}), version=version).create_network.call_args.kwargs
     assert (settings["internal"], settings["options"].get(MASQUERADE)) == (is_internal, None if is_internal else "false")

@@ -67,6 +67,7 @@ def attach(monkeypatch, folder, variables, files, more_labels=()):
     container_settings.register_container_secrets(engine, ["app"])
 
 
+@pytest.mark.promise(name="masked")
 def test_an_attached_project_has_its_private_values_masked(project, monkeypatch):
     variables = ["ID=Public7Hq2Lx9", "SUM=Image7Hq2Lx9", "TAG=Tag7Hq2Lx9", "OLD=Rotated7Hq2Lx9", "PAY_FILE=/run/secrets/pay"]
     files = {"/keys/a": "sesame", "/run/secrets/pay": "Pay7Hq2Lx9", "/run/secrets/b": "port 1\nlicence Lines7Hq2Lx9\n"}
@@ -87,6 +88,7 @@ def test_the_file_of_a_kept_copy_makes_nothing_public(project, monkeypatch, is_k
     assert mask_output("Public7Hq2Lx9") == stored
 
 
+@pytest.mark.promise(name="masked")
 def test_a_copy_has_its_private_values_masked(project):
     service = {"image": "shop:Tag7Hq2Lx9", "environment": {"ID": "Public7Hq2Lx9", "TAG": "Tag7Hq2Lx9", "SHELL": "Shell7Hq2Lx9"}}
     model = {"services": {"app": service}, "secrets": {"build": {"environment": "X", "content": "Build7Hq2Lx9"}}}
