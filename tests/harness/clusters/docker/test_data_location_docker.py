@@ -66,6 +66,22 @@ def test_data_in_memory_is_neither_killed_nor_left_to_a_watcher(api, removal, fo
     assert ("kill" in withheld, "pause" in withheld) == (is_at_risk, is_at_risk)
 
 
+@pytest.mark.parametrize(("second_file", "is_shared"), [("dump.rdb", True), ("second.rdb", False)])
+def test_a_volume_and_a_bind_mount_of_one_folder_are_seen_to_be_shared(api, removal, tmp_path, second_file, is_shared):
+    name = f"shared-{secrets.token_hex(3)}"
+    api.create_volume(name, driver_opts={"type": "none", "o": "bind", "device": str(tmp_path)})
+    removal.callback(api.remove_volume, name)
+    servers = {f"{name}-a": (name, "/a", "dump.rdb"), f"{name}-b": (tmp_path, "/b", second_file)}
+    for server, (source, point, file) in servers.items():
+        command = f"redis-server --protected-mode no --dir {point} --dbfilename {file}"
+        api.create_container(copies.prepare_image(), command, name=server, host_config=api.create_host_config(binds=[f"{source}:{point}"]))
+        removal.callback(api.remove_container, server, force=True, v=True)
+        api.start(server)
+        next(line for line in api.logs(server, stream=True, follow=True) if b"Ready to accept" in line)
+    systems = inspect_project(Attach(containers=tuple(servers)), {}).systems
+    assert [any(shared.is_in_effect for shared in system.shared_data) for system in systems] == [is_shared] * 2
+
+
 def test_a_helper_finds_an_unknown_programs_data_if_this_process_cannot(api, removal, monkeypatch):
     name = f"unknown-{secrets.token_hex(3)}"
     api.create_container(copies.prepare_image(), "sh -c 'mkdir /srv/mine; exec 3>/srv/mine/1; echo ready; exec sleep 600'", name=name)
