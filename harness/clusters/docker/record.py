@@ -25,11 +25,13 @@ from docker.errors import APIError, NotFound
 from splitbrain.harness.clusters.attached.restart_risks import describe_moved_ports, explain_failing_start, read_host_ports, suggest_repair
 from splitbrain.harness.clusters.docker.address_restore import AddressRestorer, NetworkAddresses, describe_address_change, read_addresses
 from splitbrain.harness.clusters.docker.engine import ATTACHED, LABEL, ROLE, RUN, Engine, format_api_error, run_labels
-from splitbrain.harness.clusters.docker.stop_claims import RECORD_ROLE, claim_any_exit, describe_own_exit, is_claimed
+from splitbrain.harness.clusters.docker.orchestrators import find_orchestrator
+from splitbrain.harness.clusters.docker.stop_claims import CLAIMS_LABEL, RECORD_ROLE, claim_any_exit, describe_own_exit, is_claimed
 
 CONTAINERS_LABEL, PORTS_LABEL = f"{LABEL}.found", f"{LABEL}.ports"
 HALTED_LABEL, KILL_TIMEOUT_S = f"{LABEL}.halted", 30
 PROJECTS_LABEL = f"{LABEL}.projects"  # by which `heal --compose` finds the record after the containers are gone
+SIGNALLED_EXIT_CODES = (0, 137, 143)  # what a kill or a stop leaves
 
 
 class RecordedContainer(NamedTuple):
@@ -68,6 +70,7 @@ def write_record(
         ATTACHED: ",".join(names),
         CONTAINERS_LABEL: json.dumps(recorded_containers),
         PROJECTS_LABEL: json.dumps(sorted(projects)),
+        CLAIMS_LABEL: "{}",  # a record without this label is from a version that did not claim exits
         **(more or {}),
     }
     engine.api.create_volume(volume := f"sb-{run_id}-{RECORD_ROLE}{suffix}", labels={**labels, PORTS_LABEL: json.dumps(ports)})
@@ -122,8 +125,11 @@ def restore_containers(engine: Engine, run_id: str, names: Collection[str], imag
         ports |= json.loads(volume["Labels"].get(PORTS_LABEL, "{}"))
         if (halted := volume["Labels"].get(HALTED_LABEL)) in names:
             _kill_if_paused(engine, halted)
+    has_claims = any(CLAIMS_LABEL in volume["Labels"] for volume in volumes)
     down = {
-        name: recorded for name, recorded in recorded_containers.items() if name in names and _needs_start(engine, run_id, name, result)
+        name: recorded
+        for name, recorded in recorded_containers.items()
+        if name in names and _needs_start(engine, run_id, name, has_claims, result)
     }
     restorer = AddressRestorer(engine, run_labels(run_id, 0, "holds"), image)
     failed = restorer.start(
@@ -154,8 +160,11 @@ def _kill_if_paused(engine: Engine, name: str) -> None:
             engine.api.wait(name, timeout=KILL_TIMEOUT_S)
 
 
-def _needs_start(engine: Engine, run_id: str, name: str, result: RestoreResult) -> bool:
-    """Return whether a fault keeps a container down. If something else does, add a note to the result."""
+def _needs_start(engine: Engine, run_id: str, name: str, has_claims: bool, result: RestoreResult) -> bool:
+    """Return whether a fault keeps a container down. If something else does, add a note to the result.
+
+    Unless the run's record `has_claims`, only the exit code can tell.
+    """
     try:
         inspected = engine.api.inspect_container(name)
     except NotFound:  # removed by its owner since
@@ -165,6 +174,8 @@ def _needs_start(engine: Engine, run_id: str, name: str, result: RestoreResult) 
     if was_stopped_by_user(engine, name, inspected["State"]):
         result.notes.append(f"{name} stays down: it was stopped by `docker stop`, not by the run")
         return False
+    if not has_claims and inspected["State"]["ExitCode"] in SIGNALLED_EXIT_CODES and find_orchestrator(inspected) is None:
+        return True
     if not is_claimed(engine, run_id, name, inspected):
         result.notes.append(describe_own_exit(name, inspected))
         return False

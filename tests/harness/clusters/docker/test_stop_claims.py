@@ -149,6 +149,18 @@ def test_heal_names_what_it_leaves_down(docker, claims):
     assert not result.failed and "docker start app" in result.notes[0]
 
 
+@pytest.mark.parametrize("code", [0, 137, 143])
+@pytest.mark.parametrize(("is_earlier", "running"), [(True, ["db"]), (False, [])])
+def test_heal_starts_what_a_run_from_before_claims_may_have_stopped(docker, claims, code, is_earlier, running):
+    if is_earlier:
+        docker.labels["sb-run-record"].pop(stop_claims.CLAIMS_LABEL, None)
+    docker.end("db")
+    docker.end("app")
+    docker.containers["db"]["State"]["ExitCode"] = code
+    record.restore_containers(docker, "run", ["db", "app"], "")
+    assert docker.list_running() == running
+
+
 def test_claims_go_with_the_record(docker, claims):
     for _ in range(3):
         claims.claim_stops(["db"])
