@@ -26,6 +26,8 @@ def match_running_project(model: Model, project: RunningProject) -> None:
             raise SetupError(f"the project's files no longer have the service of {name}")
         if target := _find_changed_mount(service, inspected):
             raise SetupError(f"the project's files no longer mount {target} as {name} has it")
+        if service.get("build", {}).get("labels"):
+            raise SetupError(f"a copy of {name} would inherit the labels of its build, and a proxy might then send it real requests")
         _adopt_settings(service, inspected)
         service["image"] = project.tags.get(name, inspected["Image"])
     for name, service in services.items():

@@ -28,7 +28,7 @@ class RunningProject:
 
     nodes       those of the system
     containers  the inspections of the nodes, and of the running containers and finished jobs of their project
-    outsiders   the running containers that share a network with a node, but are not among those
+    outsiders   the running containers that share a network or a namespace with a node, but are not among those
     ports       the ports on which each container listens
     dependents  container -> those that have joined its namespaces, and are therefore restarted with it
     tags        container -> the name of its image, if that name still means the image that it runs
@@ -59,7 +59,7 @@ class RunningProject:
         if not self.find_source():
             return "the project's Compose files are not on this machine"
         if self.outsiders:
-            return f"{self.outsiders[0]} shares a network with the servers, but is no service of their project"
+            return f"{self.outsiders[0]} shares a network or a namespace with the servers, but is no service of their project"
         return ""
 
     def find_source(self) -> CopySource:
@@ -90,13 +90,15 @@ def read_running_project(engine: Engine, nodes: Sequence[str]) -> RunningProject
             elif not is_service and name not in nodes:
                 outsiders.append(name)
     shared = find_shared_namespaces(engine)
+    dependents = {name: list(shared.dependents(name)) for name in nodes}
+    foreign_guests = {guest for guests in dependents.values() for guest in guests if guest not in containers}
     images = {name: (each["Config"]["Image"], each["Image"]) for name, each in containers.items()}
     return RunningProject(
         nodes,
         containers,
-        sorted(outsiders),
+        sorted({*outsiders, *foreign_guests}),
         read_listening_ports(engine, containers),
-        {name: list(shared.dependents(name)) for name in nodes},
+        dependents,
         {name: tag for name, (tag, image_id) in images.items() if engine.image_id(tag) == image_id},
     )
 
