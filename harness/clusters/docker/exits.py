@@ -56,18 +56,26 @@ class OtherRuns:
 
 
 def classify_exit(
-    engine: Engine, others: OtherRuns, node: Node, code: int, last_lines: str, non_members: Container[str], members_known: bool
+    engine: Engine,
+    others: OtherRuns,
+    node: Node,
+    code: int,
+    last_lines: str,
+    non_members: Container[str],
+    members_known: bool,
+    is_service: bool = False,
 ) -> ExitEvent:
     """Classify a container's exit.
 
-    The last two arguments are the nodes that are not members of the target, and whether membership is known at all.
+    `non_members` are the nodes that are not members of the target, and `members_known` says whether membership is known at all.
+    A container that `is_service` has not completed a job, whatever its exit code.
     """
     last_output = f"; {LAST_OUTPUT_MARKER}{last_lines}" if last_lines else ""
     is_non_member = node.name in non_members
     try:
         if not node.label:  # created by the run
             return ExitEvent("unexpected-exit", f"{node.name} exited unexpectedly with code {code}{last_output}")
-        if code == 0 and (is_non_member or not members_known) and _is_finished_job(engine, node.label):
+        if code == 0 and not is_service and (is_non_member or not members_known) and _is_finished_job(engine, node.label):
             return ExitEvent("job-finished", f"{node.name} exited with code 0, so it counts as a completed job", True)
         if others.may_have_killed(node):  # not a finding: `splitbrain fault kill` during a run, for example
             why = "possibly killed by another run that is attached to the same container"

@@ -194,8 +194,9 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
         unused = set(self.apart)
         if self.spec.application is not None and self.entry_point is not None:  # the final heal would restart it, and hide its crash
             unused -= set(self.entry_point.nodes)
+        is_service = self._baseline is not None and self._baseline.has_listened(node)
         exit_event = classify_exit(
-            self._connected_engine, self._other_runs, self._node(node), code, last_output, unused, bool(self.spec.target.ports)
+            self._connected_engine, self._other_runs, self._node(node), code, last_output, unused, bool(self.spec.target.ports), is_service
         )
         self.finished |= {node} if exit_event.finished else set()
         _, closed_s = self._containers.find_lifetime(node)

@@ -61,6 +61,10 @@ class Baseline:
         ]
         return [text for each in risks for text in (each.breaks, *each.changes) if text]
 
+    def has_listened(self, node: str) -> bool:
+        """Return whether a container had a port open, and so is a service rather than a job."""
+        return bool(self._listened.get(node))
+
     def explain_ban(self, effect: str) -> str:
         """Return why an orchestrator's containers rule out this effect, or ""."""
         return explain_ban(effect, list(self._before.values()))

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from splitbrain.harness.clusters.docker import lasting_changes, record, restart_policies, stop_claims
+from splitbrain.harness.clusters.docker import exits, followed_nodes, lasting_changes, record, restart_policies, stop_claims
 from splitbrain.harness.clusters.docker.engine import RUN
 from splitbrain.harness.clusters.docker.followed_nodes import FollowedNodes
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
@@ -221,3 +221,17 @@ def test_a_signal_from_outside_is_the_runs_only_during_a_command_of_its_schedule
     docker.end("app")
     cluster._on_signal("n2")
     assert restore() == running
+
+
+@pytest.mark.parametrize(("ports", "kind"), [((8080,), "exit-apart"), ((), "job-finished")])
+def test_an_application_that_shuts_down_cleanly_is_no_finished_job(docker, monkeypatch, ports, kind):
+    monkeypatch.setattr(lasting_changes, "read_listening_ports", lambda engine, inspections: dict.fromkeys(inspections, ports))
+    monkeypatch.setattr(exits, "_is_finished_job", lambda engine, name: True)
+    monkeypatch.setattr(followed_nodes, "inspect_exit", lambda *_: {})
+    cluster = FollowedNodes()
+    cluster.nodes, cluster.apart, cluster.spec = NODES, {"n2": "it runs no server"}, Mock(application=None)
+    cluster._engine, cluster._baseline, cluster._exit_reports = docker, lasting_changes.Baseline(docker, NODES), Mock()
+    cluster._nodes, cluster._other_runs = Mock(find_lifetime=lambda _: (0, 0)), Mock(may_have_killed=lambda _: False)
+    cluster._on_exit("n2", 0, "")
+    assert cluster._exit_reports.report.call_args.args[0] == kind
+    assert ("n2" in cluster.finished) is (kind == "job-finished")
