@@ -56,15 +56,16 @@ refuse() { fail "$1 may exist only in the running server. Put it into your files
 calls=$(ask info commandstats)
 called() { echo "$calls" | grep -Eq "^cmdstat_($1):"; }
 called "ping" || refuse "A login"
-given=$(env | grep -v ^REDISCLI_AUTH=; cat /run/secrets/* 2>/dev/null; for file in $files; do
+given=$(env | grep -v ^REDISCLI_AUTH=; cat /run/secrets/* 2>/dev/null; for file in $files $(path "aclfile "); do
   [ "$file" -nt /.dockerenv ] && [ "$(stat -c %d "$file")" = "$(stat -c %d /.dockerenv)" ] || grep -v "^#" "$file" 2>/dev/null; done)
 has() { printf "%s\n" "$given" | grep -q "$@"; }
 if called "config|config.set|config.resetstat"; then for name in requirepass masterauth; do
   reply=$(ask config get $name); value=$(printf "%s\n" "$reply" | sed -n 2p)
   [ "$reply" = $name ] || { [ -n "$value" ] && has -iE "$name|BITNAMI_APP_NAME" && has -wF -e "$value"; } || refuse "The value of $name"
 done; fi
-if called "acl.setuser|acl.deluser" && ! called "acl.save"; then refuse "What ACL SETUSER or DELUSER has changed"; fi
-if called "acl|config.resetstat" && ! has -i aclfile; then for user in $(ask acl users); do
+is_saved() { called "acl.save" && [ "$(ask acl list | sort)" = "$(printf "%s\n" "$given" | grep "^user " | sort)" ]; }
+if called "acl.setuser|acl.deluser" && ! is_saved; then refuse "What ACL SETUSER or DELUSER has changed"; fi
+if called "acl|config.resetstat"; then for user in $(ask acl users); do
   [ "$user" = default ] || has -wF "user $user" || refuse "The user $user"
 done; fi
 """

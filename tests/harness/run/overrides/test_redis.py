@@ -58,7 +58,6 @@ def describe_server(calls, password="", users="default"):
         (describe_server(["config|set"], PASSWORD), "redis-server", {LOGINS_CONFIRMED: "yes"}, True),
         (describe_server(["config|set"]) | {"config get masterauth": f"masterauth\n{PASSWORD}"}, "redis-server", {}, False),
         (describe_server(["acl|setuser"]), "redis-server", {}, False),
-        (describe_server(["acl|setuser", "acl|save"]), "--aclfile users.acl", {}, True),
         (describe_server(["acl"], users="app\ndefault"), "redis-server", {}, False),
         (describe_server(["acl"], users="app\ndefault"), "--user app on", {}, True),
         (describe_server([]) | {"info commandstats": "NOPERM"}, "redis-server", {}, False),
@@ -69,6 +68,22 @@ def describe_server(calls, password="", users="default"):
 @pytest.mark.promise(name="logins-kept")
 def test_the_steps_end_if_a_login_may_exist_only_in_the_running_server(server, arguments, variables, passes):
     assert succeeds(list_checks(LAUNCH, 1), server, arguments, **variables) is passes
+
+
+@pytest.mark.parametrize(
+    ("calls", "running", "passes"),
+    [
+        (["acl|setuser", "acl|save"], "user app on #1", True),
+        (["acl|setuser", "acl|save"], "user app on #2", False),
+        (["acl|setuser", "acl|save"], "user later on #1", False),
+        (["acl"], "user app on #1", True),
+        (["acl"], "user later on #1", False),
+    ],
+)
+def test_a_file_of_users_counts_only_for_what_it_has(calls, running, passes):
+    write_file("users.acl", "user app on #1\nuser default off\n", 100)
+    server = describe_server(calls, users=f"{running.split()[1]}\ndefault") | {"acl list": f"{running}\nuser default off"}
+    assert succeeds(list_checks(LAUNCH, 1), server, "--aclfile users.acl") is passes
 
 
 @pytest.mark.parametrize("arguments", ["--tls-cert-file /c.pem --tls-key-file /k.pem --tls-key-file-pass x", "redis-server own.conf"])
