@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal
 
 import msgspec
@@ -32,6 +32,15 @@ COMPOSE = ("compose",)  # a shell function, so that one line names the project a
 FIND_CONTAINER = (
     "container() { docker ps -a -q --no-trunc --filter label=com.docker.compose.oneoff=False "
     '--filter label=com.docker.compose.container-number="$2" | grep -xF "$(compose ps -a -q "$1")"; }'
+)
+
+EARLIER_FILE = (
+    "{file} is from an earlier attempt. If a server has run with its data since then, that file is outdated: move it away, and repeat. "
+    "Otherwise it may be the only copy: delete the steps that have succeeded, and run the rest."
+)
+WENT_BACK = (
+    "The override was unlocked before, so its volumes may have data, which these steps would overwrite. A plain `up` with it returns to "
+    "that data. To take the present data instead, remove those volumes and the lock, and repeat."
 )
 
 
@@ -77,7 +86,8 @@ def format_steps(steps: Sequence[Step], compose: Sequence[str]) -> list[str]:
         command = _format_command(step, names)
         if step.kind == "up" and any(earlier.kind == "create" for earlier in steps[:number]):
             command += f" {KEEP_CREATED}"
-        commands += [f"echo {shlex.quote(heading)}", command]
+        checks = _list_checks(steps[number:]) if step.kind == "stop" else ()
+        commands += [f"echo {shlex.quote(heading)}", *checks, command]
     return " &&\n".join(commands).splitlines()
 
 
@@ -88,8 +98,29 @@ def format_steps_call(file: str) -> str:
 
 def format_unlock(step: Step, compose: Sequence[str]) -> str:
     """Return the command that creates a lock's volume. Its name begins with the project's, which only Compose knows for certain."""
-    name = shlex.quote(f"[a-z0-9][a-z0-9_-]*{step.file}")
-    return f'docker volume create "$({shlex.join([*compose, "config"])} | grep -o {name})"'
+    return f"docker volume create {_format_lock_name(step, compose)}"
+
+
+def _format_lock_name(step: Step, compose: Sequence[str]) -> str:
+    name = shlex.quote(f"[[:alnum:]][[:alnum:]_.-]*{step.file}")  # Compose 1 takes capitals and dots in COMPOSE_PROJECT_NAME
+    return f'"$({shlex.join([*compose, "config"])} | grep -o {name})"'
+
+
+def _list_checks(later: Sequence[Step]) -> Iterator[str]:
+    """Yield the commands that fail while the project still serves, if one of these steps would fail or overwrite data after the stop."""
+    for step in later:
+        if step.kind == "save":
+            yield _format_check(f"[ ! -e {shlex.quote(step.file)} ]", EARLIER_FILE.format(file=step.file))
+    for service, index in dict.fromkeys((step.services[0], step.index) for step in later if step.kind in ("save", "commit")):
+        yield _format_check(f"container {shlex.quote(service)} {index} > /dev/null", f"{service} has no container with the number {index}.")
+    if {"remove", "restore"} <= {step.kind for step in later}:  # the data goes into a new volume
+        for name in (_format_lock_name(step, COMPOSE) for step in later if step.kind == "unlock"):
+            is_locked = f"! docker volume inspect {name} > /dev/null 2>&1"
+            yield _format_check(f'{is_locked} || [ -n "$(docker ps -a -q --filter volume={name})" ]', WENT_BACK)
+
+
+def _format_check(condition: str, refusal: str) -> str:
+    return f"{{ {condition} || {{ echo {shlex.quote(refusal)}; false; }}; }}"
 
 
 def _format_command(step: Step, script_names: Mapping[str, str]) -> str:
@@ -98,9 +129,7 @@ def _format_command(step: Step, script_names: Mapping[str, str]) -> str:
     if step.kind == "unlock":
         return format_unlock(step, COMPOSE)
     if step.kind == "confirm":
-        return (
-            f'{{ [ "${CONFIRMATION}" = yes ] || {{ echo "Nothing was changed. Then export {CONFIRMATION}=yes, and repeat."; false; }}; }}'
-        )
+        return _format_check(f'[ "${CONFIRMATION}" = yes ]', f"Nothing was changed. Then export {CONFIRMATION}=yes, and repeat.")
     container = f'"$(container {shlex.join(step.services)} {step.index})"'
     if step.kind == "exec":
         return _format_exec(step, container, script_names)

@@ -20,6 +20,7 @@ from splitbrain.harness.clusters.docker.launches import ServiceLaunch
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.fix_steps import STEPS_KEY, STEPS_PREFIX, Step, format_steps, format_steps_call, format_unlock
 from splitbrain.harness.core.fixes import Change
+from splitbrain.harness.core.masking import MASK
 from splitbrain.harness.core.restarts import RESTART_PROGRAM
 from splitbrain.harness.run.overrides.base_backup import guard_base_backup
 from splitbrain.harness.run.overrides.comparison import compare_projects
@@ -96,6 +97,8 @@ def make_draft(folder: Path, project: Project, storage: Storage, fixes: Sequence
     changes = [Applied(fix.change, [services[edit.service] for edit in fix.edits]) for fix in fixes]
     lock = Lock(make_digest(str(folder.resolve())), project.name or project.model["name"])
     steps = list_steps(changes, replaced, storage, lock.step)
+    if any(MASK in step.folder for step in steps):
+        raise Unwritable("the path of a data folder has a secret in it, which the file would repeat")
     cautions = [step.says for step in steps if step.kind == "confirm"]
     if lock.step in steps:
         cautions.insert(0, LOCKED)

@@ -131,8 +131,10 @@ def test_the_comparison_catches_what_the_reader_has_missed(current_compose, monk
     assert_no_secret(override)
 
 
-@pytest.mark.parametrize("name", ["", "staging"])
+@pytest.mark.parametrize("name", ["", "staging", "My.Shop"])
 def test_the_steps_create_the_very_volume_that_compose_asks_for(any_compose, monkeypatch, name):
+    if name == "My.Shop" and not Compose().is_legacy:
+        pytest.skip("only Compose 1 accepts such a name")
     write_compose(Path(), {"db": {"image": "redis"}})
     override = write(make_part())
     if name:
@@ -142,7 +144,7 @@ def test_the_steps_create_the_very_volume_that_compose_asks_for(any_compose, mon
     command = format_unlock(unlock, override.compose).replace("docker volume create", "printf %s")
     created = subprocess.run(["sh", "-c", command], capture_output=True, text=True, timeout=60).stdout
     assert list(model["volumes"].values()) == [{"name": created, "external": True}]
-    assert created.startswith(model["name"])
+    assert created.startswith(name or model["name"])
 
 
 def test_a_new_volume_never_replaces_a_named_one(any_compose):

@@ -292,7 +292,7 @@ def test_no_override_is_offered_whose_up_would_scale_a_running_service_down(serv
 @pytest.fixture(params=[["sh"], ["bash", "--norc", "--noediting", "+O", "interactive_comments", "-i"]], ids=["script", "no-comments"])
 def paste_steps(request, monkeypatch):
     """Return a function that gives a shell the steps. `docker cp` prints its `content`, and exits with its `code`."""
-    install(monkeypatch, "docker", 'echo "$*" >> calls; [ "$1" != cp ] || { echo "$CONTENT"; exit $CODE; }')
+    install(monkeypatch, "docker", 'echo "$*" >> calls; case $* in cp*) echo "$CONTENT"; exit $CODE ;; *"ps -a"*) echo id ;; esac')
     override = write(make_stored_part())
     script = "\n".join([*format_steps(override.steps, override.compose), ""])
 
@@ -317,6 +317,11 @@ def test_a_second_attempt_keeps_the_first_file(paste_steps, code):
     paste_steps("the data", 0)
     assert not any(" up " in call for call in paste_steps("an empty folder", code))
     assert Path("db-data.tar").read_text() == "the data\n"
+
+
+def test_no_override_is_written_for_a_folder_whose_path_was_masked():
+    override = write(make_stored_part(folder="/srv/***"))
+    assert not override.file and "secret" in override.unapplied["Fix it"]
 
 
 def test_without_a_move_up_may_recreate():

@@ -1,6 +1,7 @@
 """A shell follows the steps against an imitation of Docker and Compose, in which each container is a folder."""
 
 import re
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -16,9 +17,9 @@ from tests.harness.run.overrides.made_up_parts import OFFICIAL, go_without_compo
 DOCKER = """
 set -e
 case $1 in
-    ps) printf 'one\\ntwo\\n'; exit ;;
+    ps) case $* in *volume=*) ls -d */is-new 2>/dev/null ;; *) ls -d one two ;; esac; exit ;;
     inspect) exit ;;
-    volume) touch unlocked; exit ;;
+    volume) if [ "$2" = create ]; then touch unlocked; fi; test -e unlocked; exit ;;
 esac
 if [ "$1" = cp ]; then
     case $2 in
@@ -77,6 +78,41 @@ def test_each_server_starts_with_its_own_data_and_no_volume_is_lost(folders, has
         assert Path(name, "running").read_text() == Path(f"{name}/files{folder}/table").read_text() == f"rows of {name}\n"
     assert Path("dangling-one" if has_new_volume else "one/volume").exists()
     assert Path("two/volume").exists()
+
+
+@pytest.fixture
+def moving():
+    """An override whose steps move the data of both services into new volumes."""
+    subject = {"event": "subject", "with_data": list(FOLDERS), "data_folders": {name: ["/data"] for name in FOLDERS}}
+    return write(make_part(Change("volume", ("/data",)), services=FOLDERS, events=[subject]))
+
+
+def assert_ends_before_the_stop(override):
+    with pytest.raises(subprocess.CalledProcessError):
+        follow(override)
+    assert Path("one/running").exists()
+
+
+def test_a_second_run_of_the_steps_leaves_the_project_serving(moving):
+    follow(moving)
+    assert_ends_before_the_stop(moving)
+
+
+def test_nothing_is_stopped_if_a_container_to_be_saved_is_missing(moving):
+    shutil.rmtree("two")
+    assert_ends_before_the_stop(moving)
+
+
+def test_after_going_back_the_steps_do_not_overwrite_what_the_new_volume_has(moving):
+    follow(moving)
+    for name in FOLDERS:
+        Path(f"{name}-data.tar").unlink()
+        Path(name, "volume").touch()
+    follow(moving)  # harmless while the containers have that volume
+    for name in FOLDERS:
+        Path(f"{name}-data.tar").unlink()
+        Path(name, "is-new").unlink()
+    assert_ends_before_the_stop(moving)
 
 
 def test_every_redis_container_is_checked_and_told_to_write_its_file_with_the_callers_password():
