@@ -112,7 +112,7 @@ class AgentSession:
                 "bridges": dict(place.bridges),
                 "published": [list(each) for each in place.published],
                 **{key: getattr(place, key) for key in ("root", "data", "disk", "device", "mounts", "not_its", "mates", "besides")},
-                **({"displaced": True, "addresses": []} if place.displaced else {}),
+                **({"lost_address": True, "addresses": []} if place.lost_address else {}),
                 **({} if place.disks is None else {"disks": dict(place.disks), "no_disk": dict(place.no_disk)}),
             }
             for node, place in zip(ordered, places, strict=True)

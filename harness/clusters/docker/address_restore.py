@@ -25,7 +25,6 @@ from splitbrain.harness.clusters.docker.helper import remove_container
 from splitbrain.harness.clusters.recipes import cache_root
 from splitbrain.harness.core.errors import SplitbrainError
 
-PLACEHOLDER_PREFIX = "sb-holds-"
 MAX_PLACEHOLDERS = 32  # placeholders for one start; each takes a few tenths of a second
 PLACEHOLDER_LIFETIME_S = 120  # a placeholder exits after this time, even if its creator was killed
 MAX_ATTEMPTS = 3  # other containers may free their addresses in the meantime
@@ -168,7 +167,7 @@ class AddressRestorer:
         """Start a placeholder container, which takes the lowest free address. Return its name, or "" on failure."""
         api = self._engine.api
         host = api.create_host_config(network_mode=network, auto_remove=True, cap_drop=["ALL"])
-        name = f"{PLACEHOLDER_PREFIX}{secrets.token_hex(4)}"
+        name = f"sb-holds-{secrets.token_hex(4)}"
         try:
             api.create_container(self._image, ["sleep", str(PLACEHOLDER_LIFETIME_S)], name=name, labels=self._labels, host_config=host)
             self._placeholders[name] = ()

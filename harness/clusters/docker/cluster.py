@@ -132,7 +132,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
                 self._created.devices = dict(self.volumes.get("devices", {}))
                 self._created.links = dict(self.volumes.get("links", {}))
             await traced.open_tracer(self.plane.points, self.spec, self._created)
-        callbacks = (self._on_exit, self._on_start, self._on_stop, self._on_signal, self._on_snapshot)
+        callbacks = (self._on_exit, self._on_start, self._on_stop, self._on_signal, self._endpoints.follow)
         self._nodes = NodeContainers(engine, self.nodes, self._created, self._service, self.spec.logs, *callbacks)
         if self.spec.attach:
             self._start_following(self._on_start)
@@ -239,7 +239,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             neighbour_nodes,
             neighbour_containers,
             snapshot.host_endpoints,
-            displaced=await self._in_thread(self._is_displaced, node),
+            lost_address=self._has_lost_address(snapshot),
         )
         if self._copy_disks is not None:
             location = await self._in_thread(self._copy_disks.add_disks, location, snapshot.container)

@@ -26,7 +26,6 @@ from splitbrain.harness.clusters.docker.roster import ChangingCluster, Roster
 from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces
 from splitbrain.harness.clusters.docker.site import DockerSite
 from splitbrain.harness.clusters.docker.stop_claims import StopClaims
-from splitbrain.harness.clusters.docker.taken_addresses import TakenAddresses
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.cluster import (
     ClusterDefaults,
@@ -48,7 +47,6 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
     _engine: Engine | None = None
     _loop: asyncio.AbstractEventLoop | None = None
     _baseline: Baseline | None = None  # only of borrowed containers
-    _taken_addresses: TakenAddresses | None = None  # likewise
     _roster: Roster | None = None  # only of attached containers
     _health: ProjectHealth | None = None  # likewise
     _copy_editor: CopyEditor | None = None
@@ -63,8 +61,7 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
         if self.spec.attach.is_borrowed:
             assert self._endpoints is not None
             self._containers.claims = StopClaims(engine, self.run_id, self.spec.owner_pid)
-            self._taken_addresses = TakenAddresses(engine)
-            self._containers.events.on_addresses_change = partial(self._spare_successors, renew_faults)
+            self._containers.events.on_addresses_freed = partial(self._spare_successors, renew_faults)
             self._endpoints.guard_addresses()
         if self.spec.attach.copy is not None:
             self.editor = self._copy_editor = CopyEditor(engine, self.spec.attach.copy, cluster, self._containers, self._roster)
@@ -76,22 +73,19 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
                 copy, exits = self.spec.attach.copy, self._exit_reports
                 self.applier = CopyApplier(engine, copy, cluster, self._containers, self._roster, exits, self._leave_down)
 
-    def _on_snapshot(self, node: str, snapshot: ContainerSnapshot) -> None:
-        assert self._endpoints is not None
-        self._endpoints.follow(node, snapshot)
-        if self._taken_addresses is not None:
-            self._taken_addresses.follow(self._node(node).label, snapshot)
-
-    def _is_displaced(self, node: str) -> bool:
-        """Return whether a borrowed node is down, and another container has its address. This may block."""
-        return self._taken_addresses is not None and self._taken_addresses.is_displaced(self._node(node).label)
+    def _has_lost_address(self, snapshot: ContainerSnapshot) -> bool:
+        """Return whether a borrowed container is down. Docker gives its addresses to the next container that starts."""
+        return self.spec.attach.is_borrowed and not snapshot.netns
 
     def _spare_successors(self, renew_faults: Callable[[str], None]) -> None:
-        """Lift the faults from the addresses that other containers have taken over. Called in the events thread."""
-        for node in self.nodes:
-            with contextlib.suppress(SplitbrainError):
-                if self._is_displaced(node.name):
-                    renew_faults(node.name)
+        """Lift the faults from the addresses of the nodes that are down. Called in the events thread.
+
+        Once another container has such an address, it is too late: its first packets would be lost. So a partition does not hold from the
+        first packet of a borrowed node's next start, but only once that start has been seen.
+        """
+        for node, snapshot in list(self._containers.snapshots.items()):
+            if self._has_lost_address(snapshot):
+                renew_faults(node)
 
     def _leave_down(self, node: str) -> None:
         self.finished |= {node}  # so that no heal starts it

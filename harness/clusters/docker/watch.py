@@ -22,7 +22,7 @@ from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 
 RETRY_S = 0.5
 CATCH_UP_LIMIT_S, POLL_INTERVAL_S = 5.0, 0.05
-EVENT_FILTERS = {"type": ["container", "volume", "network"]}
+EVENT_FILTERS = {"type": ["container", "volume"]}
 STOP_EVENT_WAIT_S = 1.0  # how long to wait for a `stop` event; an idle Engine takes a few milliseconds
 DOCKER_ERRORS = (DockerException, requests.RequestException, urllib3.exceptions.HTTPError, OSError, ValueError)
 
@@ -36,7 +36,7 @@ class EventWatcher:
         on_stop(node)                   `docker stop` from outside the run stopped it
         on_down(node)                   it is down; this comes at once, before either `on_exit` or `on_stop`
 
-    `on_addresses_change()` is called when any container has joined a network, and when a node is down.
+    `on_addresses_freed()` is called after `on_down`.
 
     The Engine reports a stop only after the exit, so an exit that follows an outside signal is held back for a moment.
     """
@@ -53,7 +53,7 @@ class EventWatcher:
     ) -> None:
         self._engine, self._nodes, self._on_start, self._on_exit, self._on_stop = engine, dict(nodes), on_start, on_exit, on_stop
         self._on_signal, self._on_down = on_signal, on_down
-        self.on_addresses_change: Callable[[], None] = lambda: None
+        self.on_addresses_freed: Callable[[], None] = lambda: None
         self._signalled: set[str] = set()  # signalled from outside since the last start
         self._held_back: dict[str, threading.Timer] = {}
         self._expected: Counter[str] = Counter()  # our own kills whose exits have not been seen yet
@@ -126,9 +126,7 @@ class EventWatcher:
         self._since = event.get("timeNano", 0) / 1e9 + 1e-6
         if event.get("Type") == "volume" and event["Action"] == "destroy":
             self.volume_removals[event["Actor"]["ID"]] += 1
-        if event.get("Type") == "network" and event["Action"] == "connect":
-            self.on_addresses_change()
-        if node is None or event.get("Type") in ("volume", "network"):
+        if node is None or event.get("Type") == "volume":
             return
         if event["Action"] == "start":
             self._signalled.discard(node)
@@ -149,7 +147,7 @@ class EventWatcher:
                 expected = self._expected[node] > 0
                 self._expected[node] -= expected
             self._on_down(node)
-            self.on_addresses_change()  # the Engine frees the addresses before it reports the exit
+            self.on_addresses_freed()  # the Engine frees the addresses before it reports the exit
             exit_arguments = (node, int(event["Actor"]["Attributes"].get("exitCode", -1)), expected)
             if expected or node not in self._signalled:
                 self._on_exit(*exit_arguments)

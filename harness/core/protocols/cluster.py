@@ -369,7 +369,7 @@ class NodeLocation(NamedTuple):
     published  (address, protocol, port) of the host that lead to it; the address is "" if the agent cannot know it (Docker Desktop)
     disks      in a Compose copy, instead of `disk` and `device`: mount point -> device for each disk that is the node's alone
     no_disk    mount point -> why that writable mount is not among `disks`
-    displaced  it is down, and another container has taken its address, which no fault may affect
+    lost_address  it is down, and a stranger may take its address, which no fault may affect
     """
 
     pids: Sequence[int]
@@ -387,7 +387,7 @@ class NodeLocation(NamedTuple):
     published: Sequence[tuple[str, str, int]] = ()
     disks: Mapping[str, str] | None = None
     no_disk: Mapping[str, str] = {}
-    displaced: bool = False
+    lost_address: bool = False
 
 
 class LinkDefaults(Defaults, Protocol):

@@ -247,9 +247,9 @@ class Cuts:
     def _updated(self, link: Link, cut: Cut) -> Link:
         """Return the link with its nodes' current selectors, carrying its drop count over.
 
-        A node that is down keeps its old ones, until another container takes its address.
+        A node that is down keeps its old ones, unless a stranger may take its address.
         """
-        if any(self._topology.places[node].get("displaced") for node in link.nodes):
+        if any(self._topology.places[node].get("lost_address") for node in link.nodes):
             return link._replace(addresses=(), paths=(), others=(), former=tuple(dict.fromkeys((*link.former, *link.selectors))))
         new_link = self._build_link(*link.nodes)
         if new_link.why_not and not new_link.is_apart:

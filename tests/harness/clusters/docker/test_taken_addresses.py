@@ -1,14 +1,13 @@
 """Neither a fault nor a client reaches a container that has taken a stopped node's address. No Engine is used."""
 
-import contextlib
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 import pytest
 
 from splitbrain.harness.clusters.clients.relay_control import ClientRelay
+from splitbrain.harness.clusters.docker.followed_nodes import FollowedNodes
 from splitbrain.harness.clusters.docker.site import DockerSite
-from splitbrain.harness.clusters.docker.taken_addresses import TakenAddresses
 from splitbrain.harness.clusters.docker.watch import EventWatcher
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.target import Node
@@ -28,32 +27,24 @@ def site(endpoints):
     return site
 
 
-@pytest.mark.parametrize(("holder", "is_displaced"), [("stranger", True), ("db", False), ("sb-holds-1234", False)])
-def test_a_node_is_displaced_only_by_somebody_else(holder, is_displaced):
-    network = {"Containers": {"id": {"Name": holder, "IPv4Address": f"{FIRST}/24", "IPv6Address": ""}}}
-    engine = SimpleNamespace(api=SimpleNamespace(inspect_network=lambda name: network), translate_errors=contextlib.nullcontext)
-    taken = TakenAddresses(engine)
-    taken.follow("db", run_at(FIRST))
-    taken.follow("db", DOWN)
-    assert taken.is_displaced("db") is is_displaced
-    taken.follow("db", run_at(SECOND))
-    assert not taken.is_displaced("db")
-
-
-def test_the_run_hears_of_any_container_that_joins_a_network():
-    watcher = EventWatcher(MagicMock(), {"db": "n1"}, MagicMock(), MagicMock())
-    watcher.on_addresses_change = MagicMock()
-    watcher._handle_event({"Type": "network", "Action": "connect", "Actor": {"Attributes": {"name": "shop_default"}}})
-    assert watcher.on_addresses_change.called
-
-
-@pytest.mark.parametrize(("is_displaced", "blocked"), [(False, {(FIRST, SECOND)}), (True, set())])
 @pytest.mark.promise(name="strangers-spared")
-def test_a_partition_keeps_a_stopped_nodes_address_only_until_it_is_taken(is_displaced, blocked):
+def test_the_faults_of_a_borrowed_node_are_lifted_at_its_exit():
+    cluster, renewed = FollowedNodes(), []
+    cluster.spec = SimpleNamespace(attach=Attach("shop"))
+    cluster._nodes = SimpleNamespace(snapshots={"n1": DOWN, "n2": run_at(SECOND)})
+    watcher = EventWatcher(MagicMock(), {"db": "n1"}, MagicMock(), MagicMock())
+    watcher.on_addresses_freed = lambda: cluster._spare_successors(renewed.append)
+    watcher._handle_event({"Type": "container", "Action": "die", "Actor": {"Attributes": {"name": "db"}}})
+    assert renewed == ["n1"]
+
+
+@pytest.mark.parametrize(("is_lost", "blocked"), [(False, {(FIRST, SECOND)}), (True, set())])
+@pytest.mark.promise(name="strangers-spared")
+def test_a_partition_keeps_a_stopped_nodes_address_only_if_no_stranger_can_take_it(is_lost, blocked):
     cuts = Cuts(MagicMock(), MagicMock())
     cuts._faults["1"] = Cut([Link("n1", "n2", ((FIRST, SECOND),), (), "")], 0.0, {})
     down = {"pids": [], "netns": "", "addresses": [], "bridges": {}}
-    cuts._topology.places = {"n1": {**down, "displaced": is_displaced}, "n2": {**down, "addresses": [["net", SECOND]]}}
+    cuts._topology.places = {"n1": {**down, "lost_address": is_lost}, "n2": {**down, "addresses": [["net", SECOND]]}}
     cuts._update_links()
     assert cuts.blocked_pairs == blocked
 
