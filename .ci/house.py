@@ -34,7 +34,6 @@ PLAN_DRAFTERS = (
     "harness/cli/commands/diff_command.py",
     "harness/cli/commands/fault_command.py:_choose_cluster",
     "harness/cli/commands/look_command.py:look_command",
-    "harness/cli/commands/scenario_command.py:build_scenario_run",
     "harness/cli/commands/search_command.py:_build_plan",
     "harness/cli/commands/shrink_command.py:_read_test_case",
     "harness/cli/commands/url_commands.py",

@@ -12,7 +12,6 @@ from splitbrain.harness.cli.options import split_list_option
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.experiments.single_run import Run
 from splitbrain.harness.run.preparation.copies import provide_copy
-from splitbrain.harness.run.preparation.project_files import settle_project_files
 
 OWN_OPTIONS = {"record", "accept", "restore", "allow", "scope", "shard"}
 POD_OPTIONS = {"context", "namespace", "agent_image", "agent_namespace"}
@@ -59,7 +58,6 @@ def build_recorded_run(options: Mapping[str, Any], explicit: set[str], resources
         check_command(command)
     suite, accept = load_accepted(options["accept"], split_list_option(options["allow"]))
     wishes = Wishes(command or [], options["trial"], accept, options["restore"], options["yes"])
-    settle_project_files(plan)
     if plan.compose_files:
         refuse_running_original(plan.copy_source)
     suggest_copy = partial(suggest_recording_on_copy, plan, wishes.command)

@@ -80,7 +80,6 @@ def build_scenario_run(suite: Suite, options: Mapping[str, Any], explicit: set[s
     from splitbrain.harness.scenarios.runs import ScenarioRun
 
     plan, limit_s = plan_application_run(suite.source, options, explicit)
-    settle_project_files(plan)
     _confirm(suite, plan, options, options["trial"])
     plan = resources.enter_context(provide_copy(plan, is_application=True))
     return ScenarioRun(suite, plan, Settings(limit_s, options["trial"], options["exhaustive"]), bool(options["quiet"] or options["json"]))
@@ -103,6 +102,7 @@ def plan_application_run(target: str, options: Mapping[str, Any], explicit: set[
     plan.cluster = plan.attached_cluster
     locate_compose_files(plan)
     check_attach(plan)
+    settle_project_files(plan)
     return plan, limit_s
 
 
