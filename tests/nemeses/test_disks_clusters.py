@@ -100,7 +100,8 @@ def test_power_loss_on_all_nodes_loses_only_unsynced_writes(fsync, valid, tmp_pa
     results = json.loads(done.stdout)
     assert results["valid"] is valid, results["reason"]
     assert all(facts["exercised"] for facts in results["coverage"]["faults"].values())
-    assert str(find_only_run(tmp_path / "store").resolve()) not in "".join(map(_text, Path("/sys/block").glob("loop*/loop/backing_file")))
+    images = "".join(map(_text, Path("/sys/block").glob("loop*/loop/backing_file")))
+    assert _mark_of(find_only_run(tmp_path / "store")) not in images
 
 
 @needs_disks
@@ -109,7 +110,7 @@ def test_kill_9_of_the_harness_leaves_no_disk_behind(tmp_path):
     run = start_command("run", "quorum_store", "--nemesis", "power,disk_full,disk_eio,disk_slow", "--time-limit", 60, "--healthy", 1,
                 "--interval", 2, "--store", tmp_path, "--quiet")  # fmt: skip
     folder = wait_for_phase(tmp_path, "fault")
-    mark = str(folder.resolve())
+    mark = _mark_of(folder)
     wait_until_false(lambda: b'"result"' not in (folder / "history.jsonl").read_bytes(), 20)
 
     def disks():
@@ -142,6 +143,11 @@ def test_heal_frees_the_disks_of_a_docker_run_that_was_killed(tmp_path):
     assert len(disks()) == 3  # like the run's containers, they remain until a command removes them
     healed = splitbrain("heal")
     assert mark in healed.stdout and disks() == [], healed.stdout
+
+
+def _mark_of(folder):
+    """Return the part that the paths of a run's images and mounts have in common."""
+    return f"-{folder.resolve().name.rpartition('-')[2]}-"
 
 
 def _text(file):

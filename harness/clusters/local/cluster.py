@@ -32,7 +32,7 @@ from splitbrain.harness.clusters.commands import run_cancellable, run_local_comm
 from splitbrain.harness.clusters.local.leftovers import OWNER_ENV_VAR, diagnose, kill_leftovers, list_live_runs, process_identity
 from splitbrain.harness.clusters.local.links import RelayLinks
 from splitbrain.harness.clusters.local.net import NETWORK, node_address
-from splitbrain.harness.clusters.local.work_folder import choose_work_folder, remove_work_folders
+from splitbrain.harness.clusters.local.work_folder import WorkFolder, remove_abandoned_folders
 from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
 from splitbrain.harness.clusters.recipes import local_programs, python_packages
 from splitbrain.harness.clusters.run_password import make_run_password
@@ -92,7 +92,8 @@ class LocalCluster(ClusterDefaults, HostDefaults):
         self.running: dict[str, ServiceProcess] = {}
         self.versions = NodeVersions(spec.target)
         self.node_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)  # lock for starts and kills of a node
-        self.root = choose_work_folder(spec.work, spec.run_id, self.mode == NAMESPACES)
+        self._work = WorkFolder(spec.work, spec.run_id, self.mode == NAMESPACES)
+        self.root = self._work.path
         self.record = str(self.root / "record")  # this run's own record of original values
         self._sdk_folders = {node.name: OutputFolder(str(self.root / node.name / "sdk")) for node in self.nodes}
         self._devices: dict[str, str] = {}
@@ -131,7 +132,7 @@ class LocalCluster(ClusterDefaults, HostDefaults):
     @classmethod
     def heal_leftovers(cls, everyone: bool, say: Say) -> tuple[int, int]:
         """Kill the nodes of dead runs. Only relay mode can leave any."""
-        return kill_leftovers(everyone, say) if is_linux() else (0, 0)
+        return _remove_leftovers(everyone, say) if is_linux() else (0, 0)
 
     @classmethod
     def list_live_runs(cls) -> list[str]:
@@ -141,21 +142,19 @@ class LocalCluster(ClusterDefaults, HostDefaults):
     @classmethod
     def heal_named_run(cls, run_id: str, even_if_live: bool, say: Say) -> tuple[int, int]:
         """Kill the nodes of one run."""
-        return kill_leftovers(even_if_live, say, only=run_id) if is_linux() else (0, 0)
+        return _remove_leftovers(even_if_live, say, only=run_id) if is_linux() else (0, 0)
 
     @classmethod
     def heal_run(cls, run_id: str, say: Say) -> tuple[int, int]:
         """Kill the nodes of one run whose process has died."""
-        counts = kill_leftovers(False, say, only=run_id)
-        remove_work_folders(run_id)
-        return counts
+        return _remove_leftovers(False, say, only=run_id)
 
     async def up(self) -> None:
         """Create the network and the folders, start the agent."""
         recipe = self.spec.target.recipe()
         assert recipe is not None, "verified by the preflight check"
         self.programs = local_programs(recipe, True, self.spec.say)
-        self.root.mkdir(mode=0o711, parents=True, exist_ok=True)
+        self._work.create()
         if self.spec.needs & EFFECTS_NEEDING_VOLUME:
             await self._make_volumes()
         for node in self.nodes:
@@ -422,7 +421,7 @@ class LocalCluster(ClusterDefaults, HostDefaults):
         # Once unmounted, a loop device is freed when its last descriptor closes.
         while self._device_fds:
             os.close(self._device_fds.pop())
-        shutil.rmtree(self.root, ignore_errors=True)
+        self._work.remove()
 
     def _disk(self, node: Node) -> str:
         """Return the mount point of a node's own file system."""
@@ -433,6 +432,13 @@ class LocalCluster(ClusterDefaults, HostDefaults):
 
     def _nodes_named(self, names: Sequence[str]) -> list[Node]:
         return [node for node in self.nodes if node.name in names]
+
+
+def _remove_leftovers(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
+    """Kill nodes, and remove the folders of dead runs. A live run removes its own. Return the counts (removed, failed)."""
+    killed, surviving = kill_leftovers(everyone, say, only=only)
+    removed, remaining = remove_abandoned_folders(say, only)
+    return killed + removed, surviving + remaining
 
 
 def _empty_folder(folder: Path) -> None:
