@@ -23,6 +23,7 @@ from splitbrain.harness.recording.state.last_restore import Ending, LastRestore,
 from splitbrain.harness.recording.state.ownership import Project
 from splitbrain.harness.recording.state.restorable import UNTOUCHED, Restorable, RestoreError
 from splitbrain.harness.recording.state.retrying import call_patiently
+from splitbrain.harness.recording.state.server_settings import SettingsWatch
 from splitbrain.harness.recording.state.sqlite import SqliteState, explain_unobserved, list_users
 from splitbrain.harness.scenarios.application import Application
 from splitbrain.harness.scenarios.containers import ContainerApplication
@@ -64,6 +65,8 @@ class ProjectState:
         self._application = application
         self._halt = ApplicationHalt(self._project, application.notes.append)
         self._parts: dict[Part, Restorable] = {}
+        self._locators: dict[Part, Callable[[], Server]] = {}
+        self._watches: list[SettingsWatch] = []
         self._journal: Journal | None = None
         self._sqlite: SqliteState | None = None
         self.notes: list[str] = []  # which files are not restored
@@ -121,6 +124,7 @@ class ProjectState:
         try:
             for index, (part, state) in enumerate(self._parts.items()):
                 self._call(part, partial(begin_part, index, state))
+            self._watches = [SettingsWatch(part.kind, self._name(part), locate) for part, locate in self._locators.items()]
             mounts = project.list_named_sources()
             storage = identify_storage(project)
             draft.commit(Manifest(project.ids, mounts, list(self._parts), time.time(), project.compose_projects, storage))
@@ -184,6 +188,7 @@ class ProjectState:
             ending = restore_and_restart(self._halt, parts, before_restart)
             if not ending.losses:
                 kept.remove()
+            ending.remarks.extend(clause for watch in self._watches for clause in watch.describe_changes())
         return ending
 
     def _create_folder(self) -> Path:
@@ -206,6 +211,7 @@ class ProjectState:
         except OSError as error:
             hint = f"read `{self._project.application.describe_logs(service)}`"
             raise SetupError(f"{service} does not answer: {error}", UNTOUCHED, hint) from error
+        self._locators[Part(target, container)] = locate
         store: Store = state
         return store
 
