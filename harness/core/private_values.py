@@ -26,7 +26,10 @@ SETTING_ENDINGS = frozenset({
     "args", "opts", "options", "flags", "command",
 })  # fmt: skip
 
-_KEY_NAME = re.compile(r"(?<!routing_)(?<!partition_)(?<!cache_)(?<![a-z])(key|salt|pepper|seed|pin|passcode|phrase|signature)$")
+_KEY_NAME = re.compile(
+    r"(?<!routing_)(?<!partition_)(?<!cache_)(?<!sort_)(?<!shard_)(?<!primary_)"  # these name a column or an entry
+    r"(?<![a-z])(key|salt|pepper|seed|pin|passcode|phrase|signature)$"
+)
 _TOKEN = re.compile(r"[^\W_](?:[\w.+~-]*[^\W_])?")
 _ESCAPED_SPACE = re.compile(r"\\[nrt]")
 _PIECE = re.compile(r"[^\W_]+")
@@ -36,6 +39,7 @@ _PLAIN_PIECE = re.compile(
     r"|\d{1,12}|(?:\d{1,9}(?i:[kmgt]i?b?|[mnu]?s|min|[bhd])){1,3}"  # a number, a size or a duration
 )
 _UNPRONOUNCEABLE = re.compile(r"[b-df-hj-np-tv-xz]{6}|[B-DF-HJ-NP-TV-XZ]{6}")
+_GROUPED_CODE = re.compile(r"[A-Z\d]{4,6}(?:-[A-Z\d]{4,6}){2,}")  # as of a licence or a card
 _WORD = re.compile(r"[A-Za-z]{3,}")
 _UNUSUAL_SYMBOL = re.compile(r"[!#$%^|<>`]")
 _PATH = re.compile(r"[.~]{0,2}/[\w./-]*")
@@ -81,4 +85,6 @@ def _is_readable(name: list[str], text: str, unknown: Set[str]) -> bool:
 
 
 def _is_plain(token: str) -> bool:
-    return all(map(_PLAIN_PIECE.fullmatch, _PIECE.findall(token))) and not _UNPRONOUNCEABLE.search(token)
+    if _UNPRONOUNCEABLE.search(token) or _GROUPED_CODE.fullmatch(token):
+        return False
+    return all(map(_PLAIN_PIECE.fullmatch, _PIECE.findall(token)))

@@ -26,7 +26,9 @@ SECRETS = [
     "LOGIN=qwhzkrmvtplx",
     "LOGIN=madeuphorsebatterystaple",
     "LICENCE=7HQ2L-X9VT4-3RW8Z",
+    "LICENCE=MADE-UPAB-1234-5678",
     "ACCOUNT=4000123412341234",
+    "ACCOUNT=4000-1234-1234-1234",
     "SESSION_SALT=blue-elephant",
     "DOOR_PIN=739104",
     "GREETING=grüße-7Hq2-ünd",
@@ -37,7 +39,8 @@ ZONE=Europe/Berlin;LANG=en_US.UTF-8;COLLATE=utf8mb4_unicode_ci;AUTH_PLUGIN=mysql
 SUBNET=172.28.0.0/16;PEERS=etcd1=http://etcd1:2380,etcd2=http://etcd2:2380;API=http://backend/api/orders;VOTERS=1@kafka1:9093
 EXTRA=--appendonly yes --appendfsync always;JVM=-Xms512m -Xmx512m -XX:+UseG1GC -XX:MaxRAMPercentage=75;ROUTING_KEY=order.created
 ORDERS_TOPIC=shop.orders.created;DB_HOST=shop.c9akciq32xyz.db.test;DB_USER=u7Hq2Lx9Vt4;TLS_KEY=/etc/tls/server.key;SORT_KEY=customer
-ADMIN_EMAIL=admin@shop.test;STANDBYS=ANY 1 (orders-east, orders-west);TAG=3f9a2c1d7e;FOLDER=./x7Hq2Lx9Vt4;EMPTY="""
+ADMIN_EMAIL=admin@shop.test;STANDBYS=ANY 1 (orders-east, orders-west);TAG=3f9a2c1d7e;FOLDER=./x7Hq2Lx9Vt4;EMPTY=
+SORT_KEY=created_at;PRIMARY_KEY=order_id;SHARD_KEY=user_id"""
 
 
 def register(*assignments, public=""):
