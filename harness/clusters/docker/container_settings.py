@@ -15,7 +15,7 @@ from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker.attach import PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.container_files import open_files
-from splitbrain.harness.clusters.docker.copies.events import WORKING_DIR, describe_origin
+from splitbrain.harness.clusters.docker.copies.events import CONFIG_FILES, WORKING_DIR, describe_origin
 from splitbrain.harness.clusters.docker.copies.origins import Origins, describe_env_files, read_origins
 from splitbrain.harness.clusters.docker.engine import RUN, Engine, is_owner_alive
 from splitbrain.harness.core.private_values import list_tokens
@@ -75,7 +75,7 @@ def _add_origins(engine: Engine, inspection: Inspection, settings: Settings) -> 
     public = set(_find_origins(inspection).public)
     with contextlib.suppress(NotFound):
         public.update(list_tokens(json.dumps(engine.api.inspect_image(inspection["Image"]).get("Config"), ensure_ascii=False)))
-    places = [config.get("Image"), config.get("User"), config.get("WorkingDir"), labels.get(PROJECT), labels.get(WORKING_DIR)]
+    places = [config.get("Image"), config.get("User"), config.get("WorkingDir"), *map(labels.get, (PROJECT, WORKING_DIR, CONFIG_FILES))]
     places += [mount.get(key) for mount in inspection.get("Mounts") or () for key in ("Source", "Destination")]
     for name, network in ((inspection.get("NetworkSettings") or {}).get("Networks") or {}).items():
         places += [name, *(network.get("Aliases") or ())]

@@ -103,9 +103,10 @@ def _list_scalars(content: str) -> list[_Scalar]:
 
 
 def describe_env_files(files: Iterable[str]) -> list[Settings]:
-    """Describe files with variables for the search for secrets."""
+    """Describe files with variables for the search for secrets. Their paths stay readable, since the command for a replay has them."""
     contents = tuple((file, _read_text(file)) for file in files)
-    return [Settings(variables=variables, public=frozenset()) for variables in _read_variables(contents)]
+    paths = Settings(places=[file for file, _ in contents])
+    return [paths, *(Settings(variables=variables, public=frozenset()) for variables in _read_variables(contents))]
 
 
 @functools.cache

@@ -97,6 +97,18 @@ def test_a_copy_has_its_private_values_masked(project):
     assert "***" not in mask_output("Public7Hq2Lx9 Tag7Hq2Lx9")
 
 
+@pytest.mark.parametrize("is_attached", [False, True])
+@pytest.mark.parametrize(("compose_name", "env_name"), [("compose.yaml", "stage-east-blue.env"), ("stage-east-blue.yaml", "ci.env")])
+def test_a_file_that_is_named_after_a_value_stays_readable_for_a_replay(project, monkeypatch, is_attached, compose_name, env_name):
+    compose_file, env_file = str(project / compose_name), str(project / env_name)
+    (project / env_name).write_text("STAGE=stage-east-blue\nA=Dot7Hq2Lx9")
+    if is_attached:
+        attach(monkeypatch, project, [], {}, {CONFIG_FILES: compose_file, ENV_FILES: env_file})
+    else:
+        register_file_secrets({"services": {}}, CopySource((compose_file,), env_files=(env_file,)))
+    assert mask_output(f"{compose_name} {env_name} Dot7Hq2Lx9") == f"{compose_name} {env_name} ***"
+
+
 def test_files_that_refer_to_themselves_are_read_once(project):
     (project / "compose.yaml").write_text("include: [compose.yaml]\nx-loop: &loop [*loop, word]\n? [a, b]\n: c")
     assert "word" in origins.read_origins([str(project / "compose.yaml")], [], str(project)).public
