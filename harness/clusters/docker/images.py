@@ -193,6 +193,8 @@ def list_relay_files() -> dict[str, Path]:
     """Return path beside the agent's folder -> local file for the relay and its libraries, which are located without importing them."""
     libraries = {f"libraries/{name}": _locate_package(name) for name in RELAY_LIBRARIES}
     files = _list_files({"intercept": _locate_package("splitbrain.nemeses") / "intercept", **libraries})
+    for folder in libraries.values():  # pamqp reads its version from there when it is imported
+        files |= {f"libraries/{path.parent.name}/METADATA": path for path in folder.parent.glob(f"{folder.name}-*.dist-info/METADATA")}
     return {name: path for name, path in files.items() if path.suffix != ".so"}  # bson's is optional, and built for this machine
 
 
