@@ -117,7 +117,7 @@ def inspect_selection(plan: Plan) -> ProjectReport:
 
 
 def _check_request(plan: Plan) -> None:
-    """Raise UsageError for a mistake now, and not only after a copy has been built and started."""
+    """Raise UsageError for a mistake now, and not only after a copy has been started, or the user has been asked."""
     check_attach(plan)
     if plan.attach and plan.ssh:
         raise UsageError("containers and --ssh-hosts cannot be combined", way_out="give one of them")
@@ -125,7 +125,7 @@ def _check_request(plan: Plan) -> None:
         parse_via(plan.via)
     if plan.target:
         load_target_class(plan.target)
-    if not plan.compose_files:
+    if not plan.attach or plan.urls:
         return
     if plan.workload:
         find("workloads", plan.workload)

@@ -377,7 +377,7 @@ async def test_after_kill_9_attached_containers_are_restarted(tmp_path, client, 
         await until(back, 10)
         containers[0].kill()  # as if the pipe had been killed too: only the record remains
     await until(lambda: not helpers(client, run_id), 10)
-    assert heal_messages(run_id) == [f"docker, run {run_id}: 1 container started, 1 object removed"] and back()  # the record
+    assert heal_messages(run_id) == [f"docker, run {run_id}: 1 container started, 2 objects removed"] and back()  # record and claim
     assert leftovers_of(client, run_id) == []
 
 
