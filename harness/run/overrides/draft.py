@@ -95,7 +95,7 @@ def make_draft(folder: Path, project: Project, storage: Storage, fixes: Sequence
     replaced = [_describe_replaced(project, storage, name, services.get(name), name in append_only) for name in recreated]
     check_host_names(storage, replaced)
     changes = [Applied(fix.change, [services[edit.service] for edit in fix.edits]) for fix in fixes]
-    lock = Lock(make_digest(str(folder.resolve())), project.name or project.model["name"])
+    lock = Lock(make_digest(str(folder.resolve())), project.name or project.default_name)
     steps = list_steps(changes, replaced, storage, lock.step)
     if any(MASK in step.folder for step in steps):
         raise Unwritable("the path of a data folder has a secret in it, which the file would repeat")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import tempfile
 from collections.abc import Sequence
 from functools import cached_property
@@ -26,6 +27,11 @@ class Project:
 
     def __init__(self, source: CopySource, name: str = "") -> None:
         self.source, self.name = source, name
+
+    @property
+    def default_name(self) -> str:
+        """A name after its folder. The model's will not do, since a copy that is still up has put its own into the environment."""
+        return re.sub(r"[^-_a-z0-9]", "", Path(self.source.folder).name.lower()).lstrip("-_") or "default"
 
     @cached_property
     def compose(self) -> Compose:

@@ -127,6 +127,13 @@ def test_the_lock_of_one_override_does_not_open_another():
     assert len({volume["name"] for folder in ("run", "next") for volume in read_fix(folder)["volumes"].values()}) == 2
 
 
+def test_the_lock_is_named_after_the_project_and_not_after_its_copy(monkeypatch):
+    monkeypatch.setenv("COMPOSE_PROJECT_NAME", "sb-abc123")
+    write(make_part())
+    (lock,) = read_fix("run")["volumes"].values()
+    assert f":-{Path.cwd().name.lower()}}}" in lock["name"]
+
+
 def test_no_folder_is_restored_over_a_file_that_the_override_adds():
     launch = {"config_path": "/home/postgres/postgres0.yml", "config_text": "scope: a"}
     override = write(make_stored_part(postgres.PATRONI_ASYNCHRONOUS.change, "/home/postgres/data", added="/home/postgres", launch=launch))
