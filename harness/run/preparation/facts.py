@@ -125,14 +125,14 @@ def _check_request(plan: Plan) -> None:
         parse_via(plan.via)
     if plan.target:
         load_target_class(plan.target)
-    if not plan.attach or plan.urls:
+    if plan.schedule and plan.attach and not plan.urls:
+        _check_schedule(plan)
+    if not plan.compose_files:
         return
     if plan.workload:
         find("workloads", plan.workload)
     for name in set(plan.nemesis) - {defaults.ASSESS, *defaults.NEMESIS_NAMES, *plan.selected_failures}:
         find("faults", name)
-    if plan.schedule:
-        _check_schedule(plan)
 
 
 def _check_schedule(plan: Plan) -> None:
