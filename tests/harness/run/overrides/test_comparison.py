@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -131,10 +132,12 @@ def test_the_comparison_catches_what_the_reader_has_missed(current_compose, monk
     assert_no_secret(override)
 
 
-@pytest.mark.parametrize("name", ["", "staging", "My.Shop"])
+@pytest.mark.parametrize(
+    "any_compose, name",
+    [*product(COMPOSE_VERSIONS, ["", "staging"]), ("legacy", "My.Shop")],  # only Compose 1 accepts the last name
+    indirect=["any_compose"],
+)
 def test_the_steps_create_the_very_volume_that_compose_asks_for(any_compose, monkeypatch, name):
-    if name == "My.Shop" and not Compose().is_legacy:
-        pytest.skip("only Compose 1 accepts such a name")
     write_compose(Path(), {"db": {"image": "redis"}})
     override = write(make_part())
     if name:
