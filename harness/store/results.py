@@ -12,6 +12,7 @@ import msgspec
 from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.reach import Unreached
+from splitbrain.harness.core.rulings import Ruling
 from splitbrain.harness.core.verdict import (
     SCHEMA_VERSION,
     Anomaly,
@@ -38,6 +39,7 @@ class Results(msgspec.Struct):
     valid              true, false or "unknown"; null, with `error`, if the path cannot be checked
     reason             why the verdict is unknown, or what a valid one does not cover; one sentence
     reasons            `reason` as records with a code, a headline, a detail and a hint
+    rulings            the findings, doubts and waivers from which the verdict follows; results of earlier releases have none
     checkers           name -> {"valid", "reason"?, "codes"? (of its reasons), "counts"?, "facts"?, "report"?}
     anomalies          the anomalies of all checkers, most severe first; `ops` are indices (positions, if a file has none)
     broken             the types in `counts` that violate the expected model
@@ -132,6 +134,7 @@ class Results(msgspec.Struct):
     stays_down: bool = False
     cures: list[Fix] = []
     standing_risks: list[Fix] = []
+    rulings: list[Ruling] = []
 
     def __post_init__(self) -> None:
         rows = [*self.assessment, *(self.assessed.episodes if self.assessed else ())]
