@@ -6,9 +6,7 @@ import zlib
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
-from splitbrain.harness.check.losses.erased_loss import has_lost_as_throwaway
 from splitbrain.harness.check.losses.write_account import NOT_READ, may_hide_loss
-from splitbrain.harness.check.remedies import volumes
 from splitbrain.harness.core.durations import format_upper_bound
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
@@ -49,19 +47,11 @@ def judge_row(part: Part, results: Results, is_cache: bool, accepted: Mapping[st
     elif results.valid is not True:
         row.valid = "unknown"
         row.reasons = results.list_reasons() or [Reason(OTHER_REASON, "no checker reached a verdict")]
-    if is_cache and row.lost and has_lost_as_throwaway(results):
-        _count_as_cache_loss(row, row.lost)
     if part.unhealthy:
         row.recovered_s = None
     if row.valid is not False and (doubts := list(_list_row_doubts(part, results))):
         row.valid, row.reasons = "unknown", [*row.reasons, *doubts]
     return row
-
-
-def _count_as_cache_loss(row: AssessedRow, lost: int) -> None:
-    """A cache is one in a throwaway project too, and a volume would not keep its data."""
-    row.findings.append(RowFinding(name_finding(LOST_WRITE, row.failure, row.service), LOST_WRITE, lost, is_cache_loss=True))
-    row.cures = [cure for cure in row.cures if cure.mechanism != volumes.MECHANISM]
 
 
 def _list_row_doubts(part: Part, results: Results) -> Iterator[Reason]:

@@ -152,11 +152,9 @@ def check_case(case: Case, request: CheckRequest) -> Results:
     deciding_checkers = {job.name: checkers[job.name] for job in jobs[False]}
     verdicts = accept_losses(case, request, deciding_checkers, verdicts)
     if context.is_run:
-        from splitbrain.harness.check.losses.erased_loss import judge_erased_loss
-        from splitbrain.harness.check.losses.unpromised_loss import excuse_power_loss
+        from splitbrain.harness.check.losses.erased_loss import doubt_unfinished_recreation
 
-        verdicts = excuse_power_loss(case, request, deciding_checkers, verdicts)
-        verdicts = judge_erased_loss(case, request, deciding_checkers, verdicts)
+        verdicts = doubt_unfinished_recreation(context.events, verdicts)
     verdicts = discard_if_tracer_lost(verdicts, context.events)
     verdicts = discard_if_tracing_harmed(verdicts, context)
     verdicts = withdraw_after_discard(verdicts, history, context.events)
