@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import PurePosixPath
 
-from splitbrain.harness.check.losses.erased_loss import has_lost_as_throwaway
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES
 from splitbrain.harness.check.remedies.host_names import list_host_name_fixes
 from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES
@@ -36,17 +35,13 @@ UNKNOWN_FOLDER = Fix(
 
 
 def add_volume_fixes(events: Events, results: Results) -> None:
-    """Put the missing volumes and host names among the results' fixes, or among their cures if the loss failed nothing."""
+    """Put the missing volumes and host names among the results' fixes."""
     erasure = read_erasure(events)
-    if erasure is None:
+    if erasure is None or results.valid is not False:
         return
     host_names = list_host_name_fixes(erasure, MECHANISM)
     fixes = [*list_volume_fixes(erasure, events), *host_names]
-    if has_lost_as_throwaway(results):
-        results.cures += fixes
-    elif results.valid is not False:
-        return
-    elif explains_loss(erasure, results.at_end):
+    if explains_loss(erasure, results.at_end):
         # Whatever is lost also fits the settings about syncing and replication. Only a system that stores nothing needs them too.
         coincidental = LOSS_RULES.keys() - ({"crash"} if erasure.is_in_memory else set())
         results.fixes = [*fixes, *(fix for fix in results.fixes if fix.mechanism not in coincidental)]
