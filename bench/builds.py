@@ -28,7 +28,6 @@ from validation import TOP, describe_commit
 COPIES = TOP / ".venv" / "commits"
 PACKAGE_FOLDERS = ("splitbrain", "harness", "checkers", "nemeses", "workloads", "targets", "specs")
 KERNELS = Path("harness/compiled/__pycache__/kernels")
-FORMER_NAMES_FILE = "splitbrain_former_names.pth"
 
 
 class Stopped(Exception):
@@ -138,7 +137,6 @@ def _create_environment(folder: Path, source: Path) -> None:
     (packages / "splitbrain").symlink_to(source / "splitbrain")
     # Python does not read the .pth files of a folder that is added in this way, so the working tree stays out of reach.
     (packages / "dependencies.pth").write_text(f"{current}\n")
-    shutil.copy(current / FORMER_NAMES_FILE, packages)
     _write_metadata(packages, source / "pyproject.toml")
 
 

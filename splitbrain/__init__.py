@@ -28,8 +28,6 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from splitbrain import forwarding
-
 if TYPE_CHECKING:
     from splitbrain.checkers.acts import Act as Act
     from splitbrain.checkers.invariant import Invariant as Invariant
@@ -222,6 +220,3 @@ def __getattr__(name: str) -> Any:
 
 def __dir__() -> list[str]:
     return __all__
-
-
-forwarding.install()

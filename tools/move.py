@@ -1,4 +1,4 @@
-"""Moves modules and renames module-level names, updates every reference, and records the old names in the forwarding table.
+"""Moves modules and renames module-level names, and updates every reference.
 
     ./dev move OLD NEW [OLD NEW ...]
     ./dev move FILE                     one pair on each line
@@ -23,8 +23,7 @@ from pathlib import Path
 from tools.references import Renamer, Source
 
 SHIPPED = ("harness", "checkers", "nemeses", "workloads", "targets")
-TABLE = Path("splitbrain/forwarding.tsv")
-KEEP_OLD_NAMES = (TABLE, Path("tests/project/test_forwarding.py"), Path("tests/tools/test_move.py"), Path("tools/move.py"))
+KEEP_OLD_NAMES = (Path("tests/tools/test_move.py"), Path("tools/move.py"))
 DOTTED_NAME = re.compile(r"(?<![\w./])(?:splitbrain|tests|testkit)(?:\.\w+)+(?::\w+)?")
 FILE_PATH = re.compile(rf"(?<![\w.-])(?:{'|'.join(SHIPPED)}|tests|testkit)(?:/\w+)+(?:\.py(?:::\w+)?)?")
 
@@ -61,9 +60,9 @@ def plan_renames(sources: Mapping[str, Source], pairs: Sequence[tuple[str, str]]
         parent, _, base = module.rpartition(".")
         if new := requested.get(module) or (parent in modules and f"{modules[parent]}.{base}"):
             modules[module] = new
-    taken = {*sources, *(qualify(old) for old, _ in read_table())}
+    taken = set(sources)
     for new in modules.values():
-        errors += [f"{new} is or was the name of another module"] if new in taken else []
+        errors += [f"{new} is the name of another module"] if new in taken else []
         taken.add(new)
     for package in {new.rpartition(".")[0] for new in modules.values()} - {"", *sources, *modules.values()}:
         errors.append(f"there is no package {package}; create its __init__.py first")
@@ -71,8 +70,8 @@ def plan_renames(sources: Mapping[str, Source], pairs: Sequence[tuple[str, str]]
         module, _, name = symbol.partition(":")
         if module not in sources or name not in sources[module].root.bound or (sources[module].root, name) in sources[module].imports:
             errors.append(f"{module} does not define {name}")
-        elif names[symbol] in sources[module].root.bound or qualify(f"{module}:{names[symbol]}") in taken:
-            errors.append(f"{symbol}: {names[symbol]} is or was the name of something else in that module")
+        elif names[symbol] in sources[module].root.bound:
+            errors.append(f"{symbol}: {names[symbol]} is the name of something else in that module")
     renamer = Renamer(sources, modules, names)
     for source in sources.values():
         for old, new in sorted(set(renamer.find_conflicts(source))):
@@ -107,28 +106,6 @@ def update_text(text: str, renamer: Renamer) -> str:
         return match[0]
 
     return FILE_PATH.sub(update_path, DOTTED_NAME.sub(update_dotted, text))
-
-
-def read_table() -> list[tuple[str, str]]:
-    """Return the rows of the forwarding table."""
-    return [(old, new) for old, _, new in (line.partition("\t") for line in TABLE.read_text().splitlines() if not line.startswith("#"))]
-
-
-def update_table(renamer: Renamer) -> None:
-    """Add a row for each shipped name that changes, and point the existing rows at the new names."""
-
-    def follow(symbol: str, rename: bool) -> str:
-        module, separator, name = symbol.partition(":")
-        name = renamer.names.get(symbol, name) if rename else name
-        return renamer.modules.get(module, module) + separator + name
-
-    # Renamed names are filed under their module's current path, so their left side moves with the module.
-    rows = [(f"splitbrain.{old}", f"splitbrain.{new}") for old, new in read_table()]
-    rows += [(old, old) for old in (*renamer.modules, *renamer.names) if old.startswith("splitbrain.")]
-    pairs = {(follow(old, False) if ":" in old else old, follow(new, True)) for old, new in rows}
-    header = [line for line in TABLE.read_text().splitlines() if line.startswith("#")]
-    lines = ["\t".join(name.removeprefix("splitbrain.") for name in pair) for pair in sorted(pairs)]
-    TABLE.write_text("\n".join([*header, *lines, ""]))
 
 
 def find_destination(path: Path, renamer: Renamer) -> Path:
@@ -166,7 +143,6 @@ def main(arguments: Sequence[str]) -> None:
         if (destination := find_destination(path, renamer)) != path:
             destination.parent.mkdir(parents=True, exist_ok=True)
             path.rename(destination)
-    update_table(renamer)
     for symbol in renamer.aliased:
         print(f"note: {symbol} is imported under its old name, because the new one is taken in that file")
 

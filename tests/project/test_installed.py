@@ -1,4 +1,4 @@
-"""The installed package has one import name, coexists with any folders of a project, and runs programs written for former versions."""
+"""The installed package has one import name, and coexists with any folders of a project."""
 
 import subprocess
 import sys
@@ -11,7 +11,6 @@ from tests.harness.wheel import TOP, build_wheel
 
 pytestmark = pytest.mark.external
 
-FORMER = TOP / "tests" / "former"
 # Run with -S, so that the checkout's editable installation is hidden and only the environment's other packages are added.
 START = """
 import site, sys
@@ -36,11 +35,7 @@ def run_program(installed, folder, program):
 
 
 def test_wheel_installs_one_top_level_package(installed):
-    assert sorted(path.name.partition("-")[0] for path in installed.iterdir()) == [
-        "splitbrain",
-        "splitbrain",
-        "splitbrain_former_names.pth",
-    ]
+    assert sorted(path.suffix or path.name for path in installed.iterdir()) == [".dist-info", "splitbrain"]  # and no .pth file
     assert (installed / "splitbrain" / "py.typed").is_file()  # users' type checkers read our annotations
 
 
@@ -49,7 +44,7 @@ def test_wheel_contains_exactly_the_tracked_files(installed):
     packed = {str(path.relative_to(installed / "splitbrain")) for path in (installed / "splitbrain").rglob("*") if path.is_file()}
     assert tracked and not packed - {name.removeprefix("splitbrain/") for name in tracked}
     shipped = {name for name in tracked if name.partition("/")[0] in ("harness", "checkers", "nemeses", "workloads", "targets", "specs")}
-    assert shipped - packed <= {"harness/py.typed"} and "forwarding.tsv" in packed
+    assert shipped - packed <= {"harness/py.typed"}
 
 
 def test_a_project_may_have_folders_of_any_name(installed, tmp_path):
@@ -65,10 +60,7 @@ def test_a_project_may_have_folders_of_any_name(installed, tmp_path):
 import harness.own, targets.own
 from splitbrain.__main__ import guarded
 assert (harness.own.NAME, targets.own.NAME) == ("harness", "targets")
-try:
-    import harness.workload
-except ModuleNotFoundError:
-    sys.exit(guarded(["check", "h.jsonl"]))
+sys.exit(guarded(["check", "h.jsonl"]))
 """
     done = run_program(installed, tmp_path, program)
     assert (done.returncode, done.stderr) == (0, "")
@@ -84,16 +76,3 @@ sys.exit(guarded(["check", {str(extend / "client.log")!r}, "--format", {str(exte
     done = run_program(installed, tmp_path, program)
     assert (done.returncode, done.stderr) == (1, "")
     assert "process 2 read 5" in done.stdout
-
-
-@pytest.mark.parametrize("name", ["workload", "fault", "checker"])
-def test_programs_written_for_former_versions_run(installed, tmp_path, name):
-    program = (FORMER / f"{name}.txt").read_text()
-    same = """
-import harness.workload, splitbrain.nemeses.schedule.schedule_file
-from splitbrain.harness.core.protocols import workload
-assert splitbrain.nemeses.schedule.__spec__.name == "splitbrain.nemeses.schedule"
-assert harness.workload is workload and workload.__spec__.name == "splitbrain.harness.core.protocols.workload"
-"""
-    done = run_program(installed, tmp_path, program + same)
-    assert (done.returncode, done.stderr) == (0, "")

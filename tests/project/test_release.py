@@ -53,7 +53,7 @@ def test_the_sdist_builds_the_same_wheel_as_the_checkout(release, tmp_path):
     expected, actual = read_wheel(wheel), read_wheel(rebuilt)
     assert rebuilt.name == wheel.name and sorted(actual) == sorted(expected)
     assert [name for name in expected if actual[name] != expected[name]] == []
-    assert {"splitbrain/harness/core/op.py", "splitbrain_former_names.pth"} <= actual.keys()
+    assert "splitbrain/harness/core/op.py" in actual
 
 
 def test_twine_accepts_both_files(release):

@@ -1,14 +1,13 @@
-"""`./dev move` on a small repository: references follow, other names stay, and the forwarding table grows."""
+"""`./dev move` on a small repository: references follow, and other names stay."""
 
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from tools.move import main, read_table
+from tools.move import main
 
 FILES = {
-    "splitbrain/forwarding.tsv": "# header\nharness.older\tharness.net.wire\n",
     "harness/__init__.py": "",
     "harness/net/__init__.py": "from splitbrain.harness.net.wire import told\n\n__all__ = ['told']\n",
     "harness/net/wire.py": "def told(error):\n    return error\n\n\ndef other(told):\n    return told\n",
@@ -59,21 +58,11 @@ def test_a_bench_script_stays_in_its_folder():
 
 
 def test_a_fully_qualified_use_follows_its_module_into_another_package():
+    Path("splitbrain").mkdir()
     Path("splitbrain/__init__.py").touch()
     Path("harness/full.py").write_text("import splitbrain.harness.own\n\nsplitbrain.harness.own.told()\n")
     main(["harness.own", "harness.net.local", "harness.own:told", "tell"])
     assert read("harness/full.py") == "import splitbrain.harness.net.local\n\nsplitbrain.harness.net.local.tell()\n"
-
-
-def test_earlier_rows_follow_later_changes():
-    main(["harness.net.wire:told", "describe"])
-    main(["harness.net.wire:describe", "format_error", "harness.net.wire", "harness.net.connection"])
-    assert dict(read_table()) == {
-        "harness.older": "harness.net.connection",
-        "harness.net.wire": "harness.net.connection",
-        "harness.net.connection:told": "harness.net.connection:format_error",
-        "harness.net.connection:describe": "harness.net.connection:format_error",
-    }
 
 
 def test_an_import_keeps_its_old_name_where_a_local_variable_has_the_new_one(capsys):
@@ -87,7 +76,6 @@ def test_an_import_keeps_its_old_name_where_a_local_variable_has_the_new_one(cap
     [
         ("harness.none", "harness.new", "there is no module"),
         ("harness.own", "harness.user", "name of another module"),
-        ("harness.own", "harness.older", "name of another module"),
         ("harness.user:told", "new", "does not define told"),
         ("harness.net.wire:told", "other", "name of something else"),
         ("harness.own", "harness.missing.own", "there is no package"),
