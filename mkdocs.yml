@@ -52,30 +52,9 @@ validation:
   unrecognized_links: warn
   anchors: warn
 
-# Beside the published files, these are pages that released versions name, and that only say where their text has moved.
+# The files outside docs/ that the site publishes.
 not_in_nav: |
   /repository/
-  /any-language.md
-  /checkers.md
-  /concepts/application-bugs.md
-  /design.md
-  /evidence/patterns.md
-  /extending/format.md
-  /faults.md
-  /guides/embedded.md
-  /guides/inside-the-nodes.md
-  /guides/order-service.md
-  /guides/specs.md
-  /guides/target-detection.md
-  /order-service.md
-  /patterns.md
-  /patterns/atomic-registers.md
-  /patterns/compare-and-set.md
-  /patterns/index.md
-  /schedules.md
-  /search.md
-  /specs.md
-  /write-a-target.md
 
 # One line per page. The title is the page's first heading, unless it is given here.
 nav:

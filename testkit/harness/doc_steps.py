@@ -72,11 +72,6 @@ def list_anchors(page):
     return {re.sub(r"[^\w\- ]", "", title.strip().lower()).replace(" ", "-") for title in titles}
 
 
-def is_forwarding_page(path):
-    """Return whether a file only says where a page has moved."""
-    return path.suffix == ".md" and path.read_text().startswith("# Moved\n")
-
-
 def find_free_port():
     with socket.create_server(("127.0.0.1", 0)) as server:
         return str(server.getsockname()[1])

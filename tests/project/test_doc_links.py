@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from testkit.harness.doc_steps import CODE, is_forwarding_page, list_anchors
+from testkit.harness.doc_steps import CODE, list_anchors
 
 TOP = Path(__file__).parents[2]
 OTHER_PAGES = ("README.md", "CONTRIBUTING.md", "examples/README.md", "nemeses/LINKS.md", "targets/FIXES.md")
@@ -19,7 +19,6 @@ def test_link_targets_exist(page):
         name, _, heading = link.partition("#")
         file = page.parent / name if name else page
         assert file.exists(), link
-        assert not is_forwarding_page(file), link
         assert not heading or heading in list_anchors(file), link
 
 
