@@ -12,7 +12,7 @@ import signal
 
 from .clock import clocks, machine, vdso
 from .disks import volumes
-from .limits import cgroups, duty_cycle, group_values, legacy_marks, rlimits, scheduling
+from .limits import cgroups, duty_cycle, group_values, rlimits, scheduling
 from .links.blackhole import remove_leftover_rules
 from .links.bridge_table import BridgeTable
 from .links.other_harnesses import OtherHarnesses
@@ -70,7 +70,7 @@ def undo_effects(run: str, pids: list[int], record_folder: str = "") -> tuple[li
         failures += failed
     for process in sort_children_first(node_processes(pids, "")):
         done += _undo_unclaimed(process, all_claims)
-    for description, why in (*legacy_marks.restore_legacy_limits(run), *cgroups.remove_leftover_groups(run)):
+    for description, why in cgroups.remove_leftover_groups(run):
         if why:
             failures.append(f"{description}: {why}")
         else:

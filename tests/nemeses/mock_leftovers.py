@@ -21,7 +21,7 @@ def machine(monkeypatch):
         table.name, table.exists.return_value = name, False
     machine.services.table_name, machine.services.remove_table.return_value = "services_{}".format, False
     machine.heal_links.return_value = machine.volumes.remove_volumes.return_value = machine.release_all.return_value = [], []
-    machine.legacy_marks.restore_legacy_limits.return_value = machine.cgroups.remove_leftover_groups.return_value = []
+    machine.cgroups.remove_leftover_groups.return_value = []
     machine.remove_leftover_rules.return_value, machine.OtherHarnesses.return_value.blocked = [], [("n1", "n2")]
     machine.node_processes.return_value, machine.sort_children_first, machine.process_key = (
         [SimpleNamespace(pid=7)],
@@ -44,7 +44,7 @@ def machine(monkeypatch):
             return (self.folder, kind, key) in machine.claimed
 
     machine.Claims = Claims
-    names = "BridgeTable InetTable services heal_links volumes legacy_marks cgroups remove_leftover_rules OtherHarnesses node_processes"
+    names = "BridgeTable InetTable services heal_links volumes cgroups remove_leftover_rules OtherHarnesses node_processes"
     for name in f"{names} sort_children_first process_key is_halted is_stop_in_effect read_thread_states vdso os namespace Claims".split():
         monkeypatch.setattr(leftovers, name, getattr(machine, name))
     return machine

@@ -21,7 +21,7 @@ def test_a_clean_machine_is_searched_everywhere_and_left_as_it_is(machine):
     assert machine.remove_leftover_rules.mock_calls == [call(netns, {("n1", "n2")}) for netns in ("", "/proc/7/ns/net")]
     machine.heal_links.assert_called_once_with("a1", [6, 7, 8])
     machine.node_processes.assert_called_once_with([6, 7, 8], "")
-    for search in (machine.volumes.remove_volumes, machine.legacy_marks.restore_legacy_limits, machine.cgroups.remove_leftover_groups):
+    for search in (machine.volumes.remove_volumes, machine.cgroups.remove_leftover_groups):
         search.assert_called_once_with("a1")
     assert machine.BridgeTable.call_args == machine.InetTable.call_args == call("a1", 0)
     assert not machine.os.kill.called and not machine.BridgeTable.return_value.remove.called
@@ -38,8 +38,7 @@ def test_everything_that_was_removed_or_is_left_is_named(machine):
     machine.heal_links.return_value, machine.volumes.remove_volumes.return_value = (["a filter"], ["a queue"]), (["a disk"], ["a mount"])
     machine.remove_leftover_rules.side_effect = [["n2"], OSError("denied")]
     machine.release_all.side_effect = [(["a quota"], []), ([], ["a clock"])]
-    machine.legacy_marks.restore_legacy_limits.return_value = [("a limit", "")]
-    machine.cgroups.remove_leftover_groups.return_value = [("a group", "busy")]
+    machine.cgroups.remove_leftover_groups.return_value = [("a limit", ""), ("a group", "busy")]
     assert leftovers.heal("a1", [7]) == (
         ["the table BridgeTable", "the table services_a1", "a filter", "the rule blocking n2", "a quota", "a limit", "a disk"],
         [

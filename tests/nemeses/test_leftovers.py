@@ -1,18 +1,13 @@
-"""Tests that a dead run's leftovers are found in either shared record, and in the cgroup attributes that earlier versions wrote."""
+"""Tests that a dead run's leftovers are found in either shared record."""
 
-import contextlib
-import json
 import os
-import resource
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 from splitbrain.nemeses.agent import leftovers
-from splitbrain.nemeses.agent.limits import cgroups, rlimits
-from splitbrain.nemeses.agent.limits.scheduling import now_ticks
+from splitbrain.nemeses.agent.limits import rlimits
 from splitbrain.nemeses.agent.links.bridge_table import BridgeTable
 from splitbrain.nemeses.agent.links.receiver_table import list_tables
 from splitbrain.nemeses.agent.processes.process import identify_process
@@ -47,66 +42,6 @@ def test_dead_runs_claims_are_released_in_either_record(service, place):
     assert claims.acquire("fds", {where: 5})[where].value == 5 == descriptors(service)
     assert leftovers.heal(RUN, []) == ([f"fds of process {service}"], [])
     assert descriptors(service) == before and leftovers.heal(RUN, []) == ([], [])
-
-
-@contextlib.contextmanager
-def group(pid, controller):
-    """Yield a control group that holds only this process and supports extended attributes."""
-    found = cgroups.find_hierarchy(controller)
-    if found is None or not os.access(found.mount, os.W_OK):
-        pytest.skip(f"needs writable control groups of {controller}")
-    home, folder = cgroups.group_of(pid, controller, found), Path(found.mount) / f"former_{os.getpid()}"
-    folder.mkdir()
-    try:
-        cgroups.move_to_group(pid, str(folder))
-        os.setxattr(folder, "trusted.splitbrain.try", b"")
-        os.removexattr(folder, "trusted.splitbrain.try")
-        yield folder
-    except PermissionError:
-        pytest.skip("needs root: only it may mark a control group")
-    finally:
-        cgroups.move_to_group(pid, home)
-        folder.rmdir()
-
-
-def test_legacy_group_limits_are_restored(service):
-    with group(service, "memory") as folder:
-        every = ("memory.limit_in_bytes", "memory.memsw.limit_in_bytes", "memory.max")
-        files = [folder / name for name in every if (folder / name).exists()]
-        was = [file.read_text().strip() for file in files]
-        for file, text in zip(files, was):
-            file.write_text(str(64 << 20))
-            os.setxattr(folder, f"trusted.splitbrain.{file.name}", f"{RUN} {text}".encode())
-        os.setxattr(folder, "trusted.splitbrain.memory.soft_limit_in_bytes", b"another 5")
-        assert leftovers.heal("nobody", []) == ([], [])
-        done, left = leftovers.heal(RUN, [])
-        assert sorted(done) == sorted(f"the limit {file}" for file in files) and left == []
-        assert [file.read_text().strip() for file in files] == was
-        assert os.listxattr(folder) == ["trusted.splitbrain.memory.soft_limit_in_bytes"]
-
-
-def test_legacy_process_limits_are_restored(service):
-    before, where = descriptors(service), process_key(identify_process(service))
-    with group(service, "cpu") as folder:
-        resource.prlimit(service, resource.RLIMIT_NOFILE, (7, resource.prlimit(service, resource.RLIMIT_NOFILE)[1]))
-        os.setxattr(folder, f"trusted.splitbrain.deed.rlimit.{where}:fds", json.dumps([RUN, before]).encode())
-        os.setxattr(folder, "trusted.splitbrain.deed.rlimit.1:1:fds", json.dumps([RUN, 5]).encode())  # long gone
-        os.setpriority(os.PRIO_PROCESS, service, 12)
-        noise = {"leader": [0, 0, 0], "threads": {}, "since": now_ticks()}
-        os.setxattr(folder, f"trusted.splitbrain.deed.priority.{where}", json.dumps([RUN, noise]).encode())
-        done, left = leftovers.heal(RUN, [])
-        assert sorted(done) == [f"fds of process {service}", f"priority of process {service}"] and left == []
-        assert descriptors(service) == before and os.getpriority(os.PRIO_PROCESS, service) == 0
-
-
-def test_legacy_group_is_removed_and_its_processes_moved_back(service):
-    with group(service, "cpu") as home:
-        ours = home.parent / f"splitbrain_{RUN}_n1"
-        ours.mkdir()
-        os.setxattr(ours, "trusted.splitbrain.home", str(home).encode())
-        cgroups.move_to_group(service, str(ours))
-        assert leftovers.heal(RUN, []) == ([f"the control group {ours}"], [])
-        assert cgroups.pids_in_group(str(home)) == {service} and not ours.exists()
 
 
 class Stubborn(ValueKind):
