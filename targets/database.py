@@ -206,7 +206,7 @@ def import_library(module: str, *, library_name: str, requirement: str, target: 
         return importlib.import_module(module)
     except ImportError as error:
         message = f"the target {target} requires the Python library {library_name}, which is not installed"
-        raise UsageError(message, way_out=install_hint(requirement, target)) from error
+        raise UsageError(message, way_out=install_hint(requirement)) from error
 
 
 def choose_recipe(options: Mapping[str, Any], recipe: Recipe) -> Recipe:

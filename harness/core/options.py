@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import mask_option
 
+DECLARATION_HINT = 'declare each option in the class, as in options = {"NAME": sb.Option(DEFAULT, "what it does")}'
 TYPE_DESCRIPTIONS: dict[type, str] = {
     int: "an integer",
     float: "a number",
@@ -141,22 +142,10 @@ def leave_open(declared: Mapping[str, Option]) -> dict[str, str]:
     return {name: "" for name, option in declared.items() if option.follows_project}
 
 
-def get_options(extension: Any) -> dict[str, Option]:
-    """Return the options of a fault or a checker, converting the declarations of earlier releases.
-
-    Those of a checker were `options`: name -> help. Those of a fault were `params` (name -> default), `choices`, `ranges` and `times`; a
-    subclass of a built-in fault may use them to override what it inherits.
-    """
-    declared = getattr(extension, "options", {})
-    if not (hasattr(extension, "inject") and hasattr(extension, "params")):
-        return {name: each if isinstance(each, Option) else Option(None, each, kind=object) for name, each in declared.items()}
-    options = {}
-    for name, default in extension.params.items():
-        base = declared[name] if isinstance(declared, Mapping) and isinstance(declared.get(name), Option) else Option(None, "")
-        options[name] = base._replace(
-            default=default,
-            choices=tuple(getattr(extension, "choices", {}).get(name, base.choices)),
-            bounds=getattr(extension, "ranges", {}).get(name, base.bounds),
-            is_time=base.is_time or name in getattr(extension, "times", ()),
-        )
+def get_options(extension: Any) -> Mapping[str, Option]:
+    """Return the options of a fault or a checker, which need not declare any. Raise UsageError if one is no `Option`."""
+    options: Mapping[str, Option] = getattr(extension, "options", {})
+    for name, option in options.items():
+        if not isinstance(option, Option):
+            raise UsageError(f"the option {name} is declared as {option!r}", way_out=DECLARATION_HINT)
     return options

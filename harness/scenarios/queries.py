@@ -93,7 +93,7 @@ def import_driver(target: str) -> Any:
         return importlib.import_module(DRIVERS[target])
     except ImportError as error:
         problem = f"needs the Python package {DRIVERS[target]}, which is not installed"
-        raise StepError(problem, install_hint(PACKAGES[target], target)) from error
+        raise StepError(problem, install_hint(PACKAGES[target])) from error
 
 
 def connect_postgres(server: Server, database: str, **options: Any) -> Any:

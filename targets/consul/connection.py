@@ -38,7 +38,7 @@ def load_library() -> Any:
     """Import py-consul. Raise UsageError if it is not installed, or if the module is that of an older library."""
     library = import_library("consul", library_name="py-consul", requirement=REQUIREMENT, target="consul")
     if not hasattr(getattr(library, "std", None), "DEFAULT_TIMEOUT"):
-        hint = f"{uninstall_hint('python-consul')}; {install_hint(REQUIREMENT, 'consul')}"
+        hint = f"{uninstall_hint('python-consul')}; {install_hint(REQUIREMENT)}"
         raise UsageError(f"the target consul requires {REQUIREMENT}, but the installed module consul is older", way_out=hint)
     return library
 

@@ -55,7 +55,7 @@ def load_library() -> Any:
     """Import boto3. Raise UsageError if it is not installed, or too old for conditional writes."""
     boto3 = import_library("boto3", library_name="boto3", requirement=REQUIREMENT, target="s3")
     if [int(part) for part in boto3.__version__.split(".")[:2]] < [1, 36]:
-        raise UsageError(f"the target s3 requires {REQUIREMENT}, not {boto3.__version__}", way_out=install_hint(REQUIREMENT, "s3"))
+        raise UsageError(f"the target s3 requires {REQUIREMENT}, not {boto3.__version__}", way_out=install_hint(REQUIREMENT))
     return boto3
 
 

@@ -16,8 +16,7 @@ from splitbrain.harness.scenarios import attaching
 
 def test_only_large_drivers_need_an_extra():
     project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
-    adding = {name for name, packages in project["optional-dependencies"].items() if set(packages) - set(project["dependencies"])}
-    assert adding == {"dev", "opensearch", "s3", "specs"}
+    assert project["optional-dependencies"].keys() == {"dev", "opensearch", "s3", "specs"}
 
 
 @pytest.mark.parametrize("attach", [Attach(compose="shop"), Attach(context="dev", namespace="shop")], ids=["compose", "pods"])

@@ -14,7 +14,6 @@ import pytest
 from splitbrain.harness.clusters.clients.relay_control import RelayedSite
 from splitbrain.harness.clusters.local.cluster import LocalCluster
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.options import get_options
 from splitbrain.harness.core.protocols.cluster import AgentHost, Cluster, ClusterDefaults, HostDefaults, LinkController
 from splitbrain.harness.core.protocols.fault import Fault, FaultDefaults, load_fault_class
 from splitbrain.harness.core.protocols.optional import with_defaults
@@ -176,10 +175,3 @@ def test_a_mixin_wins_over_two_defaults_and_keeps_its_class_methods():
         pass
 
     assert (Mine.traces_calls, Mine.list_live_runs(), Mine.holds) == (True, ["Mine"], False)
-
-
-def test_a_subclass_can_extend_the_former_tables_of_a_builtin_fault():
-    delay = load_fault_class("delay")
-    mine = type("Mine", (delay,), {"params": {**delay.params, "share": 0.5}, "ranges": {**delay.ranges, "share": (0, 1)}})
-    options = get_options(mine)
-    assert options.pop("share").bounds == (0, 1) and options == get_options(delay) == delay.options

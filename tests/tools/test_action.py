@@ -32,7 +32,7 @@ def test_the_documented_workflow_uses_inputs_that_exist():
         ("test", {"arguments": "etcd --help"}, "without running a test"),
         ("test", {"arguments": "etcd --store=x"}, "sets --store itself"),
         ("test", {"arguments": "'$(touch mark)`touch mark`; touch mark'"}, "unknown target '$(touch mark)`touch mark`; touch mark'"),
-        ("install", {"extras": "redis, ];touch${IFS}mark"}, "unknown extra '];touch${IFS}mark'"),
+        ("install", {"extras": "s3, ];touch${IFS}mark"}, "unknown extra '];touch${IFS}mark'"),
     ],
 )
 def test_bad_input_is_refused_and_stays_text(tmp_path, step, inputs, message):
@@ -53,7 +53,7 @@ def test_the_action_installs_splitbrain_fails_on_a_finding_and_keeps_the_report(
     for name in ("pyproject.toml", "README.md", "LICENSE"):
         shutil.copy(TOP / name, checkout)
     arguments = f"quorum_store -o mode=lww -o r=1 -o 'w=1' \\\n--nemesis partition --interval 2\n{' '.join(SHORT_RUN_ARGS)}"
-    runner = Runner(tmp_path, checkout, arguments=arguments, extras="redis")
+    runner = Runner(tmp_path, checkout, arguments=arguments, extras="s3")
     assert runner.run("install")[0] == 0
     subprocess.run([runner.values["steps.install.outputs.python"], "-I", "-c", "import redis"], check=True)
     code, log = runner.run("test")

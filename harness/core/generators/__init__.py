@@ -4,7 +4,6 @@ This module exports all combinators, for workloads and schedules. core.py define
 into generators.
 """
 
-from splitbrain.harness.core.generators import rng as dice  # noqa: F401  (a public name of earlier releases)
 from splitbrain.harness.core.generators.basic import LOG, SLEEP, Chain, Drawn, Fn, Once, Repeat, lift
 from splitbrain.harness.core.generators.bounds import (
     OnUpdate,

@@ -15,8 +15,9 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 import msgspec
 
 from splitbrain.harness.core.error_words import name_error
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.node_roles import list_controllers
-from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.options import DECLARATION_HINT, Option, get_options
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.conditions import FaultCondition
 from splitbrain.harness.core.protocols.consequences import Consequence
@@ -213,16 +214,8 @@ class Fault(FaultDefaults, Protocol):
 
     def __init_subclass__(cls, **arguments: Any) -> None:
         super().__init_subclass__(**arguments)
-        if "options" in vars(cls) and "params" not in vars(cls):
-            options = cls.options.items()
-            former: dict[str, Any] = {  # the declarations of earlier releases, which a subclass may extend
-                "params": {name: option.default for name, option in options},
-                "choices": {name: option.choices for name, option in options if option.choices},
-                "ranges": {name: option.bounds for name, option in options if option.bounds},
-                "times": frozenset(name for name, option in options if option.is_time),
-            }
-            for name in former.keys() - vars(cls).keys():
-                setattr(cls, name, former[name])
+        if "options" in vars(cls):
+            cls.params = _get_defaults(cls)
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Return a random (node selector, params), for schedules generated from `--nemesis`."""
@@ -240,4 +233,11 @@ class Fault(FaultDefaults, Protocol):
 def load_fault_class(name: str) -> type[Fault]:
     """Return the fault's class, given its registered name, file or module."""
     cls: type[Fault] = with_defaults(find("faults", name), FaultDefaults)
+    defaults = _get_defaults(cls)
+    if getattr(cls, "params", defaults) != defaults:
+        raise UsageError(f"the fault {name} has `params` that its `options` do not declare", way_out=DECLARATION_HINT)
     return cls
+
+
+def _get_defaults(fault: type[Fault]) -> dict[str, Any]:
+    return {name: option.default for name, option in get_options(fault).items()}

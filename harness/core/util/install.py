@@ -12,14 +12,13 @@ import sys
 from pathlib import Path
 
 
-def install_hint(package: str, extra: str = "") -> str:
-    """Return the command that installs a package here. `extra` is the extra of Splitbrain that includes it, if any."""
+def install_hint(package: str) -> str:
+    """Return the command that installs a package here."""
     prefix, python, quoted = Path(sys.prefix), shlex.quote(sys.executable), shlex.quote(package)
     if (prefix / "pipx_metadata.json").is_file():
         return f"pipx inject {shlex.quote(prefix.name)} {quoted}"
     if (prefix / "uv-receipt.toml").is_file():
-        persistent = f"install {shlex.quote(f'splitbrain[{extra}]')} or add" if extra else "add"
-        return f"uv pip install --python {python} {quoted} (to keep it across upgrades, {persistent} --with {quoted} in `uv tool install`)"
+        return f"uv pip install --python {python} {quoted} (to keep it across upgrades, add --with {quoted} in `uv tool install`)"
     if _has_pip():
         return f"{python} -m pip install {quoted}"
     if _is_uv_environment(prefix):

@@ -235,7 +235,7 @@ def _open_system(application: Application, system: DetectedSystem, opened: Opene
     except ImportError:
         problem = f"cannot be observed without the Python package {observer.driver}"
         for name in names:
-            _add_unseen(opened, application.get_service(name), problem, install_hint(observer.package, target))
+            _add_unseen(opened, application.get_service(name), problem, install_hint(observer.package))
         return
     module = importlib.import_module(f"{__package__}.{observer.module}")
 

@@ -62,7 +62,7 @@ def test_a_missing_driver(monkeypatch):
     queries.detect_systems({})  # loads the targets
     monkeypatch.setitem(sys.modules, "pymysql", None)
     assert refusal("SQL db: SELECT 1", "mariadb", 0) == (
-        f"needs the Python package pymysql, which is not installed | {install_hint('pymysql', 'mariadb')}"
+        f"needs the Python package pymysql, which is not installed | {install_hint('pymysql')}"
     )
 
 

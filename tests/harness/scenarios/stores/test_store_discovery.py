@@ -76,7 +76,7 @@ def test_a_missing_driver(monkeypatch):
     discovery.detect_systems({})  # loads the targets
     monkeypatch.setitem(sys.modules, "pymysql", None)
     opened = discovery.open_stores(LoopbackApplication(build_container("db", "mysqld")))
-    assert opened.unseen == {"db": ("db cannot be observed without the Python package pymysql", install_hint("pymysql", "mariadb"))}
+    assert opened.unseen == {"db": ("db cannot be observed without the Python package pymysql", install_hint("pymysql"))}
 
 
 @contextlib.contextmanager

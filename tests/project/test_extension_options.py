@@ -1,4 +1,4 @@
-"""Extensions written for release a617d447 work unchanged, and declare the same options as an `Option` does."""
+"""The options that a user's target, workload, fault and checker declare reach them, and are validated."""
 
 import json
 import tomllib
@@ -10,15 +10,16 @@ from splitbrain.harness.check.checking import make_checker
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.options import Option, get_options
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.core.protocols.fault import load_fault_class
 from splitbrain.harness.core.registry import find
 from splitbrain.nemeses.delay import Delay
 from splitbrain.nemeses.schedule.parameters import parse_parameters
 from splitbrain.nemeses.schedule.random_values import OneOf, ValueRange
 from tests.harness.runs import splitbrain
 
-FORMER = Path(__file__).parents[1] / "former" / "a617d447"
+EXTENSIONS = Path(__file__).with_name("extensions")
 PLAN = """
 target = "./target.py"
 workload = "./inbox.py"
@@ -33,7 +34,7 @@ SCHEDULE = '[[line]]\nat = "500ms"\nfor = "500ms"\nfault = "doze"\ntarget = "n2"
 
 @pytest.fixture
 def folder(tmp_path, monkeypatch):
-    for file in FORMER.glob("*.txt"):
+    for file in EXTENSIONS.glob("*.txt"):
         (tmp_path / file.with_suffix(".py").name).write_text(file.read_text())
     monkeypatch.chdir(tmp_path)
     return tmp_path
@@ -60,7 +61,9 @@ def test_one_of_each_kind_works_in_a_run_with_its_options(folder):
     [
         ("target", "catch_up=bool  (default: false)"),
         ("inbox", "first=int  (default: 0)"),
-        ("doze", "depth=light|deep  (default: light)\n  snores=int from 1 to 9  (default: 1)\n  wait=time from 0 s to 1 s"),
+        ("doze", "depth=light|deep  (default: light)"),
+        ("doze", "snores=int from 1 to 9  (default: 1)"),
+        ("doze", "wait=time from 0 s to 1 s"),
     ],
 )
 def test_show_lists_their_options(folder, capsys, name, says):
@@ -68,7 +71,7 @@ def test_show_lists_their_options(folder, capsys, name, says):
     assert says in capsys.readouterr().out
 
 
-def test_a_faults_former_declarations_are_enforced(folder):
+def test_a_faults_options_are_enforced(folder):
     doze = find("faults", "./doze.py")()
     given = {"depth": "light|deep", "wait": "0.25T", "snores": "2..4"}
     assert parse_parameters(doze, given, "here", 2.0) == {"depth": OneOf(("light", "deep")), "wait": 0.5, "snores": ValueRange(2, 4, True)}
@@ -77,14 +80,23 @@ def test_a_faults_former_declarations_are_enforced(folder):
             parse_parameters(doze, {name: value}, "here", 2.0)
 
 
-def test_a_subclass_of_a_built_in_fault_overrides_it_with_former_declarations():
-    former = {"params": {**Delay.params, "delay": "2s", "more": 1}, "ranges": {"jitter": (0, 1)}}
-    options = get_options(type("Slower", (Delay,), former))
-    assert options["delay"] == Delay.options["delay"]._replace(default="2s") and options["delay"].is_time
-    assert (options["jitter"].bounds, options["more"]) == ((0, 1), Option(1, ""))
+def test_a_subclass_of_a_built_in_fault_extends_its_options():
+    options = {**Delay.options, "delay": Delay.options["delay"]._replace(default="2s"), "more": Option(1, "")}
+    assert type("Slower", (Delay,), {"options": options}).params == {**Delay.params, "delay": "2s", "more": 1}
 
 
-def test_a_checkers_former_option_takes_any_value_and_keeps_the_constructors_default(folder):
+@pytest.mark.parametrize(
+    ("name", "line"),
+    [("doze", 'Doze.params = {"depth": "deep"}'), ("rules", 'NothingMissing.options = {"also": "only a line of help"}')],
+)
+def test_an_option_that_is_declared_in_another_way_is_refused_and_not_ignored(folder, name, line):
+    (folder / "other.py").write_text(f"{(folder / f'{name}.py').read_text()}\n\n{line}\n")
+    with pytest.raises(UsageError, match="option") as refused:
+        load_fault_class("./other.py") if name == "doze" else make_checker(CheckerSpec("./other.py"), CheckRequest())
+    assert "sb.Option" in refused.value.way_out
+
+
+def test_a_checkers_untyped_option_takes_any_value_and_keeps_the_constructors_default(folder):
     spec = CheckerSpec("./rules.py")
     assert [make_checker(spec, CheckRequest(options=given)).also for given in ({}, {"also": 3}, {"also": [1]})] == [None, 3, [1]]
 
