@@ -13,15 +13,16 @@ import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache
+from importlib.metadata import EntryPoint, EntryPoints, entry_points
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.core.entry_points import GROUP_PREFIX, EntryPoint, list_entry_points
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.install import install_hint, uninstall_hint
 from splitbrain.harness.core.util.user_code import register_user_file
 
+GROUP_PREFIX = "splitbrain."
 KINDS = ("targets", "workloads", "clusters", "faults", "checkers", "models", "schedules", "consistency", "parts", "formats")
 KIND_TESTS: dict[str, Callable[[Any], bool]] = {  # decides the kind of a class in a user's file
     "workloads": lambda value: hasattr(value, "load") and hasattr(value, "judges"),
@@ -85,13 +86,13 @@ def split_file(name: str) -> tuple[str, str] | None:
 
 
 @cache
-def _read_entry_points() -> list[EntryPoint]:
-    return list_entry_points()  # all groups at once, because each call reads every package's file
+def _read_entry_points() -> EntryPoints:
+    return entry_points()  # all groups at once, because each call reads every package's file
 
 
 @cache
 def _get_entry_points(kind: str) -> dict[str, EntryPoint]:
-    return {entry_point.name: entry_point for entry_point in _read_entry_points() if entry_point.group == GROUP_PREFIX + kind}
+    return {entry_point.name: entry_point for entry_point in _read_entry_points().select(group=GROUP_PREFIX + kind)}
 
 
 def list_registered(kind: str) -> list[str]:
@@ -157,7 +158,7 @@ def _load_entry_point(entry_point: EntryPoint) -> Any:
     try:
         return entry_point.load()
     except Exception as error:  # third-party code may fail in any way
-        package = entry_point.package
+        package = entry_point.dist.name if entry_point.dist else entry_point.module
         message = f"{entry_point.name} of the package {package} cannot be loaded: {type(error).__name__}: {error}"
         raise UsageError(message, way_out=f"repair or remove it: {uninstall_hint(package)}") from error
 

@@ -5,12 +5,10 @@ import os
 import subprocess
 import sys
 import zipfile
-from importlib.machinery import PathFinder
 from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.core import entry_points
 from testkit.harness.stored_runs import write_stored_run
 
 TOP = Path(__file__).parents[2]
@@ -130,29 +128,11 @@ def test_a_panel_of_another_package_is_shown(site, tmp_path):
     assert "Pending writes, writes" in (folder / "report.html").read_text()
 
 
-def test_entry_points_are_those_that_importlib_finds(site, monkeypatch):
-    register(site, "formats", "# hidden = tickets\r\n  spaced  =  os.path : join.__name__  [extra]\r\n[console_scripts]\nother = os")
-    for folder, name in (("later/Tickets-2.dist-info", "Tickets"), ("later/more_tickets.egg-info", "more.tickets")):
-        (site / folder).mkdir(parents=True)
-        (site / folder / "METADATA").write_text(f"Name: {name}\nVersion: 2\n")
-        (site / folder / "entry_points.txt").write_text(f"[splitbrain.formats]\n{name} = os\n")
-    monkeypatch.setattr(sys, "path", [str(site), str(site / "missing"), str(site / "later"), *filter(os.path.isdir, sys.path)])
-    expected = sorted(entry_points._ask_importlib())
-    # An earlier test may have imported a package that replaces the standard finder, as importlib_metadata does.
-    finders = [finder for finder in sys.meta_path if finder is PathFinder or not hasattr(finder, "find_distributions")]
-    monkeypatch.setattr(sys, "meta_path", finders)
-    monkeypatch.setattr(entry_points, "_ask_importlib", None)
-    assert sorted(entry_points.list_entry_points()) == expected and len(expected) > 50
-    formats = {each.name: each.load() for each in expected if "tickets" in each.package and each.group == "splitbrain.formats"}
-    assert formats == {"spaced": "join", "more.tickets": os}
-
-
-def test_a_package_in_a_zip_file_is_found(site, monkeypatch):
+def test_a_package_in_a_zip_file_is_found(site):
     with zipfile.ZipFile(site / "tickets.zip", "w") as archive:
         for path in (site / "tickets-1.dist-info").iterdir():
             archive.write(path, path.relative_to(site))
-    monkeypatch.setattr(sys, "path", [str(site / "tickets.zip"), *sys.path])
-    assert "one-ticket-each" in {each.name for each in entry_points.list_entry_points()}
+    assert "one-ticket-each" in splitbrain(site / "tickets.zip", "list").stdout
 
 
 def test_checking_a_file_does_not_import_what_only_runs_and_details_need():
@@ -160,4 +140,4 @@ def test_checking_a_file_does_not_import_what_only_runs_and_details_need():
     lines = [json.dumps({"process": 0, "type": type_, "f": f, "value": 1}) for f in ("write", "read") for type_ in ("invoke", "ok")]
     command = [sys.executable, "-P", "-c", program, "check", "/dev/stdin"]
     words = set(subprocess.run(command, input="\n".join(lines), capture_output=True, text=True, check=True).stdout.split())
-    assert not words & {"importlib.metadata", "numpy", "llvmlite", "splitbrain.harness.store.plan", "splitbrain.harness.report.text"}
+    assert not words & {"numpy", "llvmlite", "splitbrain.harness.store.plan", "splitbrain.harness.report.text"}
