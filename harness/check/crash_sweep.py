@@ -13,10 +13,11 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.harness.check.known.known_findings import summarize_settings
+from splitbrain.harness.check.sweep_rules import CRASHES, decide_sweep, rule_on_findings
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.masking import mask_urls
 from splitbrain.harness.core.sweep import Coverage
-from splitbrain.harness.core.verdict import CUT_SHORT, SCHEMA_VERSION, Anomaly, Reason
+from splitbrain.harness.core.verdict import CUT_SHORT, SCHEMA_VERSION, Anomaly, Reason, join_reasons
 from splitbrain.harness.store.crashes import SweepResult
 from splitbrain.harness.store.files import is_regular_file, read_regular_file
 from splitbrain.harness.store.kinds import CRASH_SWEEP, HISTORY_RUN, SWEEP_FILE, find_plan, identify_run
@@ -40,7 +41,8 @@ def check_sweep(folder: Path, check: Callable[[Path], Results] | None = None) ->
 
 def _check_findings(sweep: SweepResult, folder: Path, check: Callable[[Path], Results]) -> None:
     """Withdraw the confirmation of each bug whose run is valid now. One whose run cannot be checked stands, with a note."""
-    for finding in [each for each in sweep.findings if each.is_bug]:
+    bugs = [finding for finding in sweep.findings if finding.is_bug]
+    for finding in bugs:
         run = folder / Path(finding.run).name  # the sweep may have been moved since
         if run.is_symlink() or identify_run(run) is not HISTORY_RUN or not is_regular_file(run / "history.jsonl"):
             sweep.notes.append(f"{finding.anomaly} was not checked again, because its run {run.name} is gone")
@@ -50,14 +52,17 @@ def _check_findings(sweep: SweepResult, folder: Path, check: Callable[[Path], Re
         elif results.valid is not False:
             reason = (results.error or results.reason).partition("\n")[0]
             sweep.notes.append(f"{finding.anomaly} was not checked again: {reason}")
-    if sweep.valid is False and not any(finding.is_bug for finding in sweep.findings):
-        withdrawn = Reason("not-confirmed", "the runs that had confirmed its findings are valid when checked again")
-        sweep.valid, sweep.reason, sweep.reasons = "unknown", withdrawn.text(), [withdrawn]
+    if not all(finding.is_bug for finding in bugs):
+        sweep.rulings = [*rule_on_findings(sweep.findings), *(ruling for ruling in sweep.rulings if ruling.rule != CRASHES)]
+        sweep.valid, sweep.reasons = decide_sweep(sweep.rulings)
+        sweep.reason = join_reasons(sweep.reasons)
 
 
 def convert_sweep(sweep: SweepResult, folder: Path) -> Results:
     """Return a sweep's results. Its bugs are the anomalies, and the whole of sweep.json is the facts of its checker."""
-    results = Results(SCHEMA_VERSION, str(folder), sweep.valid, sweep.reason, notes=sweep.notes, reasons=sweep.reasons)
+    results = Results(
+        SCHEMA_VERSION, str(folder), sweep.valid, sweep.reason, notes=sweep.notes, reasons=sweep.reasons, rulings=sweep.rulings
+    )
     bugs = [finding for finding in sweep.findings if finding.is_bug]
     results.anomalies = [Anomaly(bug.anomaly, bug.summary, witness={"run": Path(bug.run).name}) for bug in bugs]
     results.counts = dict(Counter(bug.anomaly for bug in bugs))

@@ -14,20 +14,20 @@ import shlex
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
 
 from splitbrain.harness.check.crash_sweep import check_sweep
 from splitbrain.harness.check.interface.inside import FAILED_ASSERTION
+from splitbrain.harness.check.sweep_rules import decide_sweep, rule_on_sweep
 from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_USAGE, SetupError
 from splitbrain.harness.core.masking import mask_json
 from splitbrain.harness.core.protocols.cluster import Say
-from splitbrain.harness.core.undecided import Undecided, describe_undecided, select_commonest
-from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.undecided import Undecided, describe_undecided
 from splitbrain.harness.core.util.private_folders import create_in_store
-from splitbrain.harness.core.verdict import CUT_SHORT, Reason, Valid, join_reasons
+from splitbrain.harness.core.verdict import Reason, join_reasons
 from splitbrain.harness.experiments.single_run import HistoryRun, RunEnd, run_plan
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.report.failures import write_files
@@ -39,7 +39,6 @@ from splitbrain.harness.store.assertions import ASSERTIONS_FILE, explain_unreada
 from splitbrain.harness.store.crashes import (
     FAULTS,
     LOG_FILE,
-    NOT_INJECTED,
     SCENE_FILE,
     Crash,
     Failure,
@@ -56,9 +55,16 @@ from splitbrain.harness.store.runs import choose_run_label, mark_latest, report_
 
 MAX_SUSPECTS = 6  # the crashes that are repeated for one finding
 MAX_OPS_TO_FREQUENT_POINT = 15
-MIN_REACHED = 0.8  # the share of the points, and of the cases, below which the verdict is unknown
 UNBORN_ANOMALIES = ("not-recovered", "unexpected-exit", "unreadable-store")  # a store may open its files only when it is first used
 NOTHING_ACKNOWLEDGED = "the crash came during the first start, before any write was acknowledged"
+
+
+class Repeat(NamedTuple):
+    """A confirming run: the types of its violations, or why it had no verdict."""
+
+    folder: str = ""
+    broken: Sequence[str] = ()
+    undecided: Undecided | None = None
 
 
 class SweepRun(HistoryRun):
@@ -67,7 +73,7 @@ class SweepRun(HistoryRun):
     def __init__(self, plan: Plan, settings: SweepSettings, name: str, notes: Sequence[str], quiet: bool, say: Say) -> None:
         self._begun, self._settings, self._notes, self._say = time.monotonic(), settings, notes, say
         self._tried: list[Finding] = []  # those that had their confirming runs
-        self._repeats: list[Undecided | None] = []  # one for each confirming run; None if it had a verdict
+        self._repeats: list[Repeat] = []
         self._stored = b""
         setup = set_up(plan, settings)
         started, label = time.strftime("%Y%m%dT%H%M%S", time.gmtime()), name or choose_run_label(setup.plan, setup.target)
@@ -90,7 +96,7 @@ class SweepRun(HistoryRun):
         self._stored, log = stored, msgspec.json.decode(stored, type=SweepLog)
         for group in group_failures(log.failures):
             if not self._list_tried(group):
-                self._confirm(finding := _make_finding(group, log.waived))
+                self._confirm(finding := _make_finding(group))
                 if finding.is_bug:
                     self._say(f"confirmed: {finding.summary}; run again: splitbrain run {shlex.quote(finding.run)}")
 
@@ -99,11 +105,11 @@ class SweepRun(HistoryRun):
 
     def _confirm(self, finding: Finding) -> None:
         self._tried.append(finding)
-        self._repeats += _confirm(finding, self.setup.plan, self._settings, self._say)
+        _confirm(finding, self.setup.plan, self._settings, self._say, self._repeats)
 
-    def _conclude(self, failures: list[Failure], waived: str) -> Finding:
+    def _conclude(self, failures: list[Failure]) -> Finding:
         """Return the finding for a group, with the best proof that any of its members got."""
-        finding = _make_finding(failures, waived)
+        finding = _make_finding(failures)
         if not (tried := self._list_tried(failures)):
             return finding
         best = min(tried, key=lambda each: (not each.confirmed, each.intermittent, not each.run, _rank(each.failures[0])))
@@ -121,15 +127,18 @@ class SweepRun(HistoryRun):
             for group in groups if code != EXIT_INTERRUPTED else ():
                 # A simpler crash may have joined the group since, and so may the one that repeats.
                 if not any(each.failures == group or (each.confirmed and each.failures[0] == group[0]) for each in self._tried):
-                    self._confirm(_make_finding(group, log.waived))
+                    self._confirm(_make_finding(group))
         except KeyboardInterrupt:
             code = EXIT_INTERRUPTED
-        findings = [self._conclude(group, log.waived) for group in groups]
-        log.notes += filter(None, [describe_undecided(list(filter(None, self._repeats)), len(self._repeats), "confirming run")])
+        findings = [self._conclude(group) for group in groups]
+        undecided = [repeat.undecided for repeat in self._repeats if repeat.undecided]
+        log.notes += filter(None, [describe_undecided(undecided, len(self._repeats), "confirming run")])
         for failure in log.failures:
             failure.history = str(folder / failure.history)
         findings, seconds = _merge_repeated(findings), round(time.monotonic() - self._begun, 1)
-        (valid, reasons), notes = decide_verdict(log, findings), [*self._notes, *log.notes]
+        log.blind += _explain_other_anomalies(self._repeats, findings)
+        rulings = rule_on_sweep(log, findings)
+        valid, reasons = decide_sweep(rulings)
         result = SweepResult(
             str(folder.parent),
             valid,
@@ -138,9 +147,10 @@ class SweepRun(HistoryRun):
             log.coverage,
             findings,
             log.points,
-            notes,
+            [*self._notes, *log.notes],
             covered=log.covered,
             reasons=reasons,
+            rulings=rulings,
         )
         with report_write_errors(folder.parent, "the result of the sweep is lost"):
             replace_file(folder.parent / SWEEP_FILE, mask_json(msgspec.json.format(msgspec.json.encode(result)).decode()) + "\n")
@@ -159,6 +169,18 @@ def explain_failed_assertions(folder: Path) -> list[Reason]:
         return [explain_unreadable(record) for record in records if record.unreadable][:1]
     detail = f"at {failure.source or 'an unknown line'}; {folder / ASSERTIONS_FILE} has the details"
     return [Reason(FAILED_ASSERTION, f'the assertion "{failure.message}" failed during the sweep', detail)]
+
+
+def _explain_other_anomalies(repeats: Sequence[Repeat], findings: Sequence[Finding]) -> list[Reason]:
+    """Return why a sweep is not valid if a confirming run had a violation that is none of its findings."""
+    known = {finding.anomaly for finding in findings}
+    if any(finding.unpromised for finding in findings):  # a store that does not open shows that in several ways
+        known.update(UNBORN_ANOMALIES)
+    folders = {anomaly: repeat.folder for repeat in repeats for anomaly in repeat.broken if anomaly not in known}
+    return [
+        Reason("not-confirmed", f"a confirming run had another anomaly, {anomaly}", hint=f"splitbrain explain {shlex.quote(folder)}")
+        for anomaly, folder in folders.items()
+    ]
 
 
 def group_failures(failures: Sequence[Failure]) -> list[list[Failure]]:
@@ -219,12 +241,11 @@ def _are_neighbours(first: Failure, second: Failure) -> bool:
     return _are_comparable(first, second) and kinds[0] == kinds[1] and bool(shared_calls)
 
 
-def _make_finding(failures: list[Failure], waived: str) -> Finding:
+def _make_finding(failures: list[Failure]) -> Finding:
     first = failures[0]
     is_unborn = first.crash.during == "first start" and first.anomaly in UNBORN_ANOMALIES and first.crash.fault
     is_empty = not any(failure.has_data for failure in failures)
-    has_restart = first.crash.fault or first.crash.during in ("shutdown", "start-up")  # a store without persistence needs no crash
-    unpromised = NOTHING_ACKNOWLEDGED if is_unborn and is_empty else waived if has_restart else ""
+    unpromised = NOTHING_ACKNOWLEDGED if is_unborn and is_empty else ""
     return Finding(
         f"{first.description}: {first.effect}", first.anomaly, failures, crash=first.description, unpromised=unpromised, effect=first.effect
     )
@@ -261,18 +282,17 @@ def _merge_repeated(findings: Sequence[Finding]) -> list[Finding]:
         groups.setdefault((crash, finding.anomaly), []).append(finding)
     merged = []
     for (crash, _), group in groups.items():
-        best = max(group, key=lambda each: (each.confirmed, each.crash == crash, not each.intermittent))
+        best = max(group, key=lambda each: (not each.unpromised, each.confirmed, each.crash == crash, not each.intermittent))
         merged.append(replace(best, failures=[failure for each in group for failure in each.failures]))
     return merged
 
 
-def _confirm(finding: Finding, plan: Plan, settings: SweepSettings, say: Callable[[str], None]) -> list[Undecided | None]:
+def _confirm(finding: Finding, plan: Plan, settings: SweepSettings, say: Callable[[str], None], repeats: list[Repeat]) -> None:
     """Repeat single crashes until one has the finding's anomaly twice in a row, and describe the finding by its run.
 
     Once is proof, but the user needs a command that repeats it: two tasks may share a point, and only one of them have the bug.
-    Return an entry for each run: why it had no verdict, or None.
+    Add each run to `repeats`.
     """
-    repeats: list[Undecided | None] = []
     for crash in itertools.islice(_list_suspects(finding.failures, settings.faults), MAX_SUSPECTS):
         say(f"confirming: {crash.describe()}")
         try:
@@ -289,20 +309,23 @@ def _confirm(finding: Finding, plan: Plan, settings: SweepSettings, say: Callabl
             finding.intermittent = True
         except SetupError as error:
             say(str(error))
-            repeats.append(Undecided(error.seen))
+            repeats.append(Repeat(undecided=Undecided(error.seen)))
             break
-    return repeats
 
 
-def _run_crash(plan: Plan, crash: Crash, anomaly: str, repeats: list[Undecided | None]) -> tuple[Path, str]:
+def _run_crash(plan: Plan, crash: Crash, anomaly: str, repeats: list[Repeat]) -> tuple[Path, str]:
     """Do a run with only this crash, and add it to `repeats`. Return its folder, and the effect if it had this anomaly, or else ""."""
     end = run_plan(replace(copy.deepcopy(plan), crash=msgspec.json.decode(msgspec.json.encode(crash))), quiet=True)
     if end.exit_code == EXIT_INTERRUPTED:
         raise KeyboardInterrupt
-    is_decided = end.results is not None and end.results.valid in (True, False)
-    repeats.append(None if is_decided else Undecided(end.results.reason if end.results else end.error, str(end.folder)))
-    if end.results is not None and end.results.valid is False and anomaly in end.results.broken and _was_hit(end.folder, crash):
-        return end.folder, describe_effect(end.results)
+    results = end.results
+    if results is None or results.valid not in (True, False):
+        repeats.append(Repeat(undecided=Undecided(results.reason if results else end.error, str(end.folder))))
+        return end.folder, ""
+    broken = results.broken if results.valid is False else []
+    repeats.append(Repeat(str(end.folder), broken))
+    if anomaly in broken and _was_hit(end.folder, crash):
+        return end.folder, describe_effect(results)
     return end.folder, ""
 
 
@@ -329,45 +352,3 @@ def _describe_disk(run: Path) -> str:
     for evidence in (injection["evidence"] for injection in _list_injections(run)):
         sentences += [evidence.get("says"), *(report.get("state", {}).get("says") for report in evidence.get("nodes", {}).values())]
     return "; then ".join(filter(None, sentences))
-
-
-def decide_verdict(log: SweepLog, findings: Sequence[Finding]) -> tuple[Valid, list[Reason]]:
-    """Return the verdict of a sweep and, if it is unknown, the reasons."""
-    if any(finding.is_bug for finding in findings):
-        return False, []
-    reasons = list(_list_doubts(log, findings))
-    return "unknown" if reasons else True, reasons
-
-
-def _list_doubts(log: SweepLog, findings: Sequence[Finding]) -> Iterator[Reason]:
-    coverage = log.coverage
-    unconfirmed = [finding for finding in findings if not finding.confirmed and not finding.unpromised]
-    if repeated := sum(bool(finding.run) for finding in unconfirmed):
-        anomalies = format_count(repeated, "anomaly", "anomalies")
-        yield Reason("not-confirmed", f"{anomalies} did not appear again in a run with only that crash")
-    if waiting := len(unconfirmed) - repeated:
-        yield Reason("not-confirmed", f"{format_count(waiting, 'anomaly was', 'anomalies were')} not confirmed yet")
-    yield from log.blind
-    if log.waived and any(finding.unpromised == log.waived for finding in findings):
-        yield Reason("not-promised", "there were anomalies, but these options give up durability")
-    if log.unchecked:
-        why = select_commonest([Undecided(reason) for reason in log.unchecked.values()])[0].reason
-        crash = next(crash for crash, reason in log.unchecked.items() if reason == why)
-        crashes = format_count(len(log.unchecked), "crash", "crashes")
-        yield Reason("inconclusive", f"the check was inconclusive after {crashes}, such as {crash}", why)
-    if failed := [case for case in coverage.not_reached if case.code == NOT_INJECTED.code]:
-        why = select_commonest([Undecided(case.why) for case in failed])[0].reason
-        usual = next(case for case in failed if case.why == why)
-        yield Reason(usual.code, f"{format_count(len(failed), 'crash', 'crashes')} failed, such as {usual.fault} {usual.point}", why)
-    if log.cut_short:
-        yield Reason(CUT_SHORT, "the sweep was cut short", log.cut_short)
-    elif coverage.not_tried:
-        yield Reason("not-tried", f"{coverage.not_tried[0].why} after {coverage.cases_tried} of {coverage.cases} crashes")
-    elif log.silent:
-        yield Reason("nothing-observed", "the node made no call on a file in its data folder under load", "mmap and io_uring are not seen")
-    elif not coverage.cases:
-        if not findings and not log.unchecked and not log.blind:
-            yield Reason("fault-not-tested", "none of the chosen faults applies at any point")
-    elif coverage.points_tried < MIN_REACHED * coverage.points or coverage.cases_tried < MIN_REACHED * coverage.cases:
-        example = next((f"one that was not is {case.point}: {case.why}" for case in coverage.not_reached), "")
-        yield Reason("not-reached", f"only {coverage.cases_tried} of {coverage.cases} crashes were injected", example)

@@ -6,19 +6,21 @@ may hide it, so neither is a clean run. The series are kept in the run's folder.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Annotated, NamedTuple
 
 import msgspec
 
+from splitbrain.harness.core.rulings import Doubt, Finding, Ruling, decide
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.verdict import Valid
+from splitbrain.harness.core.verdict import OTHER_REASON, Reason, Valid
 from splitbrain.harness.experiments.repeats import Rate, bound_unseen_rate, compute_chance_of_luck, count_needed_clean_runs
 from splitbrain.harness.store.files import read_regular_file, replace_file
 from splitbrain.harness.store.results import Results
 
 SERIES_FILE = "repeats.json"
+RULE = "repeats"
 MAX_RUNS = 10_000
 Count = Annotated[int, msgspec.Meta(ge=0, le=MAX_RUNS)]
 
@@ -119,11 +121,11 @@ def decide_fixed(symptom: Symptom, earlier: Sequence[Series], series: Series) ->
     own = [each for each in earlier if (each.system_changes, each.test_changes) == (series.system_changes, series.test_changes)]
     before = find_baseline([*(own if any(each.shown for each in own) else earlier), series], series.test_changes)
     needed = count_needed_clean_runs(before) if before is not None else None
-    valid: Valid = "unknown"
+    valid = decide(_rule_on_series(symptom, series, needed)).valid
     if series.shown:
-        valid, summary = False, f"not fixed; after a fix, {format_count(needed or 0, 'clean run')} would make it believable at 95 %"
+        summary = f"not fixed; after a fix, {format_count(needed or 0, 'clean run')} would make it believable at 95 %"
     elif series.other:
-        valid, summary = False, f"{format_count(series.other, 'run')} had another anomaly, which may hide this one"
+        summary = f"{format_count(series.other, 'run')} had another anomaly, which may hide this one"
     elif not series.clean:
         summary = "no run had a verdict"
     elif before is None or needed is None:
@@ -132,11 +134,20 @@ def decide_fixed(symptom: Symptom, earlier: Sequence[Series], series: Series) ->
     elif series.clean < needed:
         summary = f"it appeared in {before} before, so a fix needs {needed} clean runs in one series to be believable at 95 %"
     else:
-        valid, chance = True, compute_chance_of_luck(before, series.clean)
+        chance = compute_chance_of_luck(before, series.clean)
         fix = "a fix is believable at 95 %" + ("" if series.system_changes else ", if you have changed the program")
         summary = f"{fix}: it appeared in {before} before, and luck would explain that with a probability of {_format_share(chance)}"
         summary += f"; a rarer form could still appear in {_describe_bound(series)}"
     return FixVerdict(valid, str(symptom), summary, series, before and (before.shown, before.tried), needed)
+
+
+def _rule_on_series(symptom: Symptom, series: Series, needed: int | None) -> Iterator[Ruling]:
+    if series.shown:
+        yield Finding(RULE, Reason(symptom.type, "the anomaly appeared again"), series.shown)
+    if series.other:
+        yield Finding(RULE, Reason(OTHER_REASON, "another anomaly appeared"), series.other)
+    if needed is None or series.clean < max(needed, 1):
+        yield Doubt(RULE, Reason("too-few-runs", "luck could explain the clean runs"))
 
 
 def _describe_bound(series: Series) -> str:

@@ -9,6 +9,7 @@ import msgspec
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.points import FILE_CALLS, CallPattern, Point, describe_call
+from splitbrain.harness.core.rulings import Ruling
 from splitbrain.harness.core.sweep import Coverage
 from splitbrain.harness.core.verdict import SCHEMA_VERSION, Reason, Valid
 
@@ -309,7 +310,6 @@ class SweepLog(msgspec.Struct):
     """What the run of a sweep found.
 
     points     each point -> the faults that were injected there
-    waived     why the target's options give up durability, or ""
     unchecked  each crash after which the checkers had no verdict -> the reason
     cut_short  why the sweep ended early, or ""
     silent     whether the node made no watched call under load
@@ -320,7 +320,6 @@ class SweepLog(msgspec.Struct):
     points: dict[str, list[str]] = {}
     failures: list[Failure] = []
     notes: list[str] = []
-    waived: str = ""
     unchecked: dict[str, str] = {}
     cut_short: str = ""
     silent: bool = False
@@ -342,3 +341,4 @@ class SweepResult(msgspec.Struct):
     schema: int = SCHEMA_VERSION
     covered: Covered | None = None
     reasons: list[Reason] = []
+    rulings: list[Ruling] = []

@@ -7,6 +7,7 @@ from unittest.mock import MagicMock
 import msgspec
 import pytest
 
+from splitbrain.harness.check.sweep_rules import decide_sweep, rule_on_sweep
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.points import CallPattern
@@ -31,6 +32,10 @@ CUT = Crash(fault="lost", before=SYNC)
 FAILURE = Failure(CUT.describe(), CUT, "lost", "1 acknowledged write lost", "histories/1.jsonl", has_data=True)
 
 
+def decide_verdict(log, findings):
+    return decide_sweep(rule_on_sweep(log, findings))
+
+
 @pytest.fixture
 def sweep(tmp_path, monkeypatch):
     """A sweep whose run has stored FAILURE. `repeats` says how its confirming runs end, and `check` returns sweep.json."""
@@ -49,7 +54,7 @@ def sweep(tmp_path, monkeypatch):
         value = {"evidence": evidence} | ({} if ending == "elsewhere" else {"point": {}})
         sweep.ops = [Op(0, 0, "nemesis", type_, f, value) for type_, f in (("invoke", "power"), ("ok", "power"), ("ok", "heal"))]
         valid = {"valid": True, "unknown": "unknown"}.get(ending, False)
-        results = SimpleNamespace(valid=valid, reason="no read", broken=["stale" if ending == "stale" else "lost"])
+        results = SimpleNamespace(valid=valid, reason="no read", broken=["lost" if ending == "elsewhere" else ending])
         results.at_end = [SimpleNamespace(on_no_node=2)]
         return SimpleNamespace(exit_code=EXIT_INTERRUPTED if ending == "interrupted" else 0, results=results, folder=folder)
 

@@ -94,7 +94,8 @@ class Campaign:
     async def run(self) -> None:
         """Learn and sweep. The log is stored as far as the sweep got, even if this raises."""
         log = self._log
-        log.waived = self._runner.target.explain_write_loss()
+        if why := self._runner.target.explain_write_loss():
+            log.notes.append(f"these options give up durability: {why}")
         log.cut_short = "it was interrupted"
         self._open_session()
         try:

@@ -7,10 +7,10 @@ from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.sweep import Coverage, Missed
 from splitbrain.harness.core.util.node_labels import name_services, read_services
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Reason, Verdict
-from splitbrain.harness.experiments.crash_sweep import decide_verdict
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.crashes import NOT_INJECTED, SweepLog
 from splitbrain.harness.store.results import Results, combine_verdicts
+from tests.harness.failed_sweep import decide_verdict
 
 OUTAGE = Reason("outage-too-long", "writes were down for 14 s", "the last one succeeded at 3 s", "shorten the lease")
 TOO_LONG = Verdict(False, anomalies=[Anomaly(OUTAGE.code, "m")], counts={OUTAGE.code: 1}, reasons=[OUTAGE])

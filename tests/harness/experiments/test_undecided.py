@@ -18,7 +18,7 @@ from splitbrain.harness.cli.commands.maelstrom_explore import ExploreResult, _re
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.undecided import Undecided, describe_undecided
-from splitbrain.harness.experiments import crash_sweep, matrix_results, single_run, spec_replay, specs, track
+from splitbrain.harness.experiments import matrix_results, single_run, spec_replay, specs, track
 from splitbrain.harness.experiments.batch import ChildResult
 from splitbrain.harness.experiments.matrix_table import format_matrix_conditions
 from splitbrain.harness.experiments.pacelc import level
@@ -33,6 +33,7 @@ from splitbrain.harness.testing.calls import Judged
 from testkit.harness.stored_runs import write_stored_run
 from tests.harness.counterexamples import STALE_READ, parse_actions
 from tests.harness.experiments.mock_runs import KILL, Runs
+from tests.harness.failed_sweep import decide_verdict
 
 PAUSE = {"at": "5s", "fault": "pause", "target": ["n1"], "for": "1s"}
 
@@ -207,7 +208,7 @@ def test_pacelc_does_not_classify_a_run_that_was_cut_short(monkeypatch):
 
 def test_crash_sweep_gives_the_commonest_reason():
     log = SweepLog(unchecked={"kill after a": "rare", "kill after b": "only 1 add succeeded", "kill after c": "only 2 add succeeded"})
-    valid, reasons = crash_sweep.decide_verdict(log, [])
+    valid, reasons = decide_verdict(log, [])
     reason = reasons[0].text()
     assert valid == "unknown" and "3 crashes, such as kill after b: only 1 add succeeded" in reason
 

@@ -15,13 +15,13 @@ from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.fault import Outcome
 from splitbrain.harness.core.sweep import Coverage, Missed
 from splitbrain.harness.core.verdict import CUT_SHORT, Reason, Verdict
-from splitbrain.harness.experiments.crash_sweep import decide_verdict
 from splitbrain.harness.run.crashes import checks, runner
 from splitbrain.harness.run.crashes.campaign import Campaign
 from splitbrain.harness.run.crashes.outcome import CrashOutcome, explain_miss, explain_other_state
 from splitbrain.harness.store.crashes import NOT_INJECTED, NOT_PRODUCED, Aim, Crash, Finding, SweepLog, SweepResult, SweepSettings
 from splitbrain.harness.store.kinds import SWEEP_FILE
 from splitbrain.harness.store.results import combine_verdicts
+from tests.harness.failed_sweep import decide_verdict
 
 READS_BEGAN = 100
 NODES = ["n1", "n2"]
@@ -206,9 +206,6 @@ def find(**fields):
         (SweepLog(cover()), [find()], ["not-confirmed"]),
         (SweepLog(cover()), [find(run="repeated")], ["not-confirmed"]),
         (SweepLog(cover()), [find(unpromised="nothing was acknowledged yet")], []),
-        (SweepLog(cover(), waived="fsync is off"), [], []),
-        (SweepLog(cover(), waived="fsync is off"), [find(unpromised="nothing was acknowledged yet")], []),
-        (SweepLog(cover(), waived="fsync is off"), [find(confirmed=True, unpromised="fsync is off")], ["not-promised"]),
     ],
 )
 def test_a_sweep_is_valid_only_without_any_doubt(log, findings, codes):

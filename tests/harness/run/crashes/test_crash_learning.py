@@ -13,8 +13,9 @@ from splitbrain.harness.check.crash_sweep import convert_sweep
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.points import Call, CallPattern, translate_glob
 from splitbrain.harness.core.sweep import Coverage, Missed, Sweep
+from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.experiments import crash_sweep
-from splitbrain.harness.experiments.crash_sweep import _make_finding, _merge_repeated, decide_verdict, group_failures
+from splitbrain.harness.experiments.crash_sweep import _make_finding, _merge_repeated, group_failures
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.crashes.edges import list_edge_tears
 from splitbrain.harness.run.crashes.learning import PointLearner, measure_wait
@@ -35,6 +36,7 @@ from splitbrain.harness.store.crashes import (
     SweepSettings,
     read_crash,
 )
+from tests.harness.failed_sweep import decide_verdict
 
 RUN_ID = "abcdef"
 WRITE, SYNC = CallPattern("write", "./log"), CallPattern("fsync", "./log")
@@ -325,7 +327,7 @@ def test_a_loss_while_idle_explains_the_other_power_cuts_but_no_kill():
 def test_a_finding_during_recovery_joins_that_of_its_first_crash_once_this_is_confirmed(is_confirmed):
     idle = fail("lost-write", "lost")
     twice = Failure("twice", Crash("recovery", "lost", before=RENAME, cause=idle.crash), "lost-write", "", "2.jsonl")
-    findings = [_make_finding([twice], ""), _make_finding([idle], "")]
+    findings = [_make_finding([twice]), _make_finding([idle])]
     findings[0].confirmed, findings[1].confirmed = True, is_confirmed
     merged = [(finding.crash, finding.failures) for finding in _merge_repeated(findings)]
     assert merged == ([(idle.description, [twice, idle])] if is_confirmed else [("twice", [twice]), (idle.description, [idle])])
@@ -350,8 +352,8 @@ def test_a_crash_that_repeats_twice_in_a_row_is_preferred(monkeypatch, shown, ru
     monkeypatch.setattr(crash_sweep, "_run_crash", lambda *_: next((Path(str(n)), "lost" if each == "y" else "") for n, each in runs))
     monkeypatch.setattr(crash_sweep, "_describe_disk", lambda run: "")
     failures = [fail("lost-write", "kill", WRITE, RENAME), fail("lost-write", "kill", RENAME, SYNC_FOLDER)]
-    finding = _make_finding(failures, "")
-    crash_sweep._confirm(finding, None, SweepSettings(("kill",), 60), print)
+    finding = _make_finding(failures)
+    crash_sweep._confirm(finding, None, SweepSettings(("kill",), 60), print, [])
     assert (finding.confirmed, finding.run, finding.intermittent, list(runs)) == (point is not None, run, intermittent, [])
     assert finding.crash == failures[point or 0].description
     text = format_sweep(SweepResult("store", False, "", 3.0, COVERED, [finding], {}, []))
@@ -365,7 +367,6 @@ def test_a_crash_that_repeats_twice_in_a_row_is_preferred(monkeypatch, shown, ru
         (SweepLog(COVERED), Finding("", "lost-write", [], confirmed=True), False),
         (SweepLog(cut_short="it was interrupted"), Finding("", "lost-write", [], confirmed=True), False),
         (SweepLog(COVERED), Finding("", "lost-write", []), "unknown"),
-        (SweepLog(COVERED, waived="fsync is off"), Finding("", "lost-write", [], confirmed=True, unpromised="fsync is off"), "unknown"),
         (SweepLog(COVERED, unchecked={"kill": "no read succeeded"}), None, "unknown"),
         (SweepLog(COVERED, cut_short="the tracer died"), None, "unknown"),
         (SweepLog(Coverage(10, 7, 20, 17)), None, "unknown"),
@@ -374,7 +375,7 @@ def test_a_crash_that_repeats_twice_in_a_row_is_preferred(monkeypatch, shown, ru
         (SweepLog(Coverage(10, 10, 20, 19, [Missed("p", "EIO", "the disk is busy", NOT_INJECTED.code)])), None, "unknown"),
         (SweepLog(Coverage(1, 1, 2, 2), silent=True), None, "unknown"),
         (SweepLog(COVERED, silent=True), None, "unknown"),  # all its points are in start-up
-        (SweepLog(COVERED, blind=["power could not be tried"]), None, "unknown"),
+        (SweepLog(COVERED, blind=[Reason("fault-not-tested", "power could not be tried")]), None, "unknown"),
         (SweepLog(), None, "unknown"),
     ],
 )
@@ -392,7 +393,7 @@ def test_an_anomaly_that_was_never_repeated_is_not_called_flaky(run, reason):
 @pytest.mark.parametrize("has_data", [False, True])
 def test_a_store_that_does_not_open_is_excused_only_before_its_first_acknowledged_write(has_data, anomaly):
     failure = Failure("", Crash("first start", fault="kill"), anomaly, "", "1.jsonl", has_data=has_data)
-    assert bool(_make_finding([failure], "").unpromised) is not has_data
+    assert bool(_make_finding([failure]).unpromised) is not has_data
 
 
 def format_sweep(result):

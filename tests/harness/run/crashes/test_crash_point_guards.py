@@ -235,7 +235,7 @@ def test_a_finding_is_a_bug_only_if_a_run_with_that_crash_has_the_same_anomaly(s
     result = sweep.check()
     (finding,) = result.findings
     assert (result.valid, len(sweep.crashes), finding.intermittent, sweep.crashes[0]) == (valid, runs, intermittent, CUT)
-    assert [reason.code for reason in result.reasons] == ([] if valid is False else ["not-confirmed"])
+    assert {reason.code for reason in result.reasons} == (set() if valid is False else {"not-confirmed"})
     assert any("6 of 6 confirming runs had no verdict: no read" in note for note in result.notes) == ("unknown" in repeats)
 
 

@@ -163,7 +163,7 @@ def test_a_damaged_result_is_a_usage_error(tmp_path):
 def test_a_note_says_what_became_of_a_bug_whose_run_is_checked_again(tmp_path, again, valid, notes):
     store_sweep(tmp_path, make_bug(), make_bug("moved/other", unpromised="no fsync"))
     results = check_sweep(tmp_path, {make_run(tmp_path / "first"): SimpleNamespace(**again)}.get)
-    withdrawn = "the runs that had confirmed its findings are valid when checked again"
+    withdrawn = "1 anomaly did not appear again in a run with only that crash"
     assert (results.valid, results.notes) == (valid, notes)
     assert (results.reason, results.reasons) == ((withdrawn, [Reason("not-confirmed", withdrawn)]) if valid else ("", []))
 

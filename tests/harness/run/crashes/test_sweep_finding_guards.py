@@ -11,16 +11,17 @@ from msgspec.structs import replace
 from splitbrain.harness.check.interface.inside import FAILED_ASSERTION
 from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_USAGE, SetupError
 from splitbrain.harness.core.protocols.points import CallPattern
+from splitbrain.harness.core.rulings import decide
 from splitbrain.harness.core.sweep import Coverage, Missed
 from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.experiments import crash_sweep
-from splitbrain.harness.experiments.crash_sweep import SweepRun, decide_verdict, group_failures
+from splitbrain.harness.experiments.crash_sweep import SweepRun, group_failures
 from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.harness.store.assertions import ASSERTIONS_FILE
 from splitbrain.harness.store.crashes import LOG_FILE, Covered, Crash, Failure, Finding, SweepLog, SweepSettings
 from splitbrain.harness.store.kinds import SWEEP_PREFIX
 from splitbrain.harness.store.plan import Plan
-from tests.harness.failed_sweep import sweep
+from tests.harness.failed_sweep import decide_verdict, sweep
 
 __all__ = ["sweep"]  # a fixture
 A, B, C, D = (CallPattern("write", f"./{name}") for name in "abcd")
@@ -153,29 +154,31 @@ def test_six_suspects_are_repeated_from_the_simplest_on(sweep, failures, faults,
 
 
 @pytest.mark.parametrize(
-    ("failure", "waived", "unpromised"),
+    ("failure", "unpromised"),
     [
-        (fail(at("kill", during="first start"), "not-recovered"), "", UNBORN),
-        (fail(at("kill", during="first start"), "unexpected-exit"), "no fsync", UNBORN),
-        (fail(at("kill", during="first start"), "unreadable-store"), "", UNBORN),
-        (fail(at("kill", during="first start"), "not-recovered", has_data=True), "", ""),
-        (fail(at("kill", during="first start")), "", ""),
-        (fail(Crash("first start"), "not-recovered"), "", ""),
-        (fail(KILL, "not-recovered"), "", ""),
-        (fail(KILL), "no fsync", "no fsync"),
-        (fail(Crash("shutdown")), "no fsync", "no fsync"),
-        (fail(Crash("start-up")), "no fsync", "no fsync"),
-        (fail(Crash()), "no fsync", ""),
+        (fail(at("kill", during="first start"), "not-recovered"), UNBORN),
+        (fail(at("kill", during="first start"), "unexpected-exit"), UNBORN),
+        (fail(at("kill", during="first start"), "unreadable-store"), UNBORN),
+        (fail(at("kill", during="first start"), "not-recovered", has_data=True), ""),
+        (fail(at("kill", during="first start")), ""),
+        (fail(Crash("first start"), "not-recovered"), ""),
+        (fail(KILL, "not-recovered"), ""),
+        (fail(KILL), ""),
+        (fail(Crash("shutdown")), ""),
+        (fail(Crash("start-up")), ""),
+        (fail(Crash()), ""),
     ],
 )
-def test_a_finding_breaks_no_promise_only_before_the_first_write_or_after_a_restart_without_durability(sweep, failure, waived, unpromised):
+def test_a_finding_breaks_no_promise_only_before_the_first_write(sweep, failure, unpromised):
     store_failures(sweep, failure)
-    sweep.log.waived = waived
     stored = replace(failure, history=str(sweep.folder / failure.history))
     summary = f"{failure.description}: it is gone"
     assert sweep.check(EXIT_INTERRUPTED).findings == [
         Finding(summary, failure.anomaly, [stored], failure.description, unpromised=unpromised, effect="it is gone")
     ]
+
+
+BIRTH = at("kill", during="first start")
 
 
 def store_and_confirm(sweep):
@@ -185,13 +188,23 @@ def store_and_confirm(sweep):
 
 @pytest.mark.parametrize("is_early", [False, True])
 def test_a_finding_that_breaks_no_promise_is_repeated_once_and_not_announced(sweep, is_early):
-    store_failures(sweep, fail(CUT), repeats=["lost"])
-    sweep.log.waived = "no fsync"
+    store_failures(sweep, fail(BIRTH, "not-recovered"), repeats=["not-recovered"])
     if is_early:
         store_and_confirm(sweep)
     result = sweep.check()
-    assert (sweep.crashes, sweep.said, result.findings[0].confirmed) == ([CUT], [f"confirming: {CUT.describe()}"], True)
-    assert result.reasons == [Reason("not-promised", "there were anomalies, but these options give up durability")]
+    assert (sweep.crashes, sweep.said, result.findings[0].confirmed) == ([BIRTH], [f"confirming: {BIRTH.describe()}"], True)
+    assert result.valid is True
+
+
+def test_a_loss_in_a_confirming_run_is_not_excused_with_the_finding_that_it_was_to_confirm(sweep):
+    store_failures(sweep, fail(BIRTH, "not-recovered"), repeats=["lost", "not-recovered"])
+    assert sweep.check().valid == "unknown"
+
+
+def test_a_loss_that_no_run_repeats_denies_a_complete_sweep_its_pass(sweep):
+    store_failures(sweep, fail(CUT))
+    result = sweep.check()
+    assert (result.valid, [finding.reason.code for finding in decide(result.rulings).voided]) == ("unknown", ["lost"])
 
 
 def test_a_bug_is_announced_with_its_command_while_the_sweep_goes_on(sweep, tmp_path):
