@@ -30,7 +30,7 @@ class Erasure(NamedTuple):
     services  all of the project's, each with the data folders that its server names, if it does
     system    those of the tested system that have data, including helpers such as ZooKeeper
     holders   those of them that have the clients' writes
-    is_in_memory  the system is set to store nothing
+    has_cache_settings  the system is set to store nothing, or to evict any key
     named_by_host  the services whose data depends on a generated host name, which `up` changes
     left_behind    those of them whose new containers find no data at all -> the folder that has the old name
     """
@@ -38,7 +38,7 @@ class Erasure(NamedTuple):
     services: Mapping[str, ServiceStorage]
     system: Sequence[str]
     holders: Sequence[str]
-    is_in_memory: bool = False
+    has_cache_settings: bool = False
     named_by_host: Sequence[str] = ()
     left_behind: Mapping[str, str] = MappingProxyType({})
 
@@ -55,11 +55,6 @@ class Erasure(NamedTuple):
     def is_total(self) -> bool:
         """Whether no node has kept anything that clients wrote."""
         return bool(self.holders) and all(name in self.left_behind or _is_emptied(self.services[name]) for name in self.holders)
-
-    @property
-    def is_throwaway(self) -> bool:
-        """Whether nothing in the project asks for it to last: no restart policy, and no named volume or bind mount for any data."""
-        return not any(storage.has_restart_policy or _has_lasting_data_mount(storage) for storage in self.services.values())
 
 
 def read_erasure(events: Events) -> Erasure | None:
@@ -112,8 +107,3 @@ def _is_emptied(storage: ServiceStorage) -> bool:
 
 def _has_mount_inside_data(storage: ServiceStorage) -> bool:
     return any(PurePosixPath(point).is_relative_to(folder) for point in storage.data_mounts for folder in storage.data_folders)
-
-
-def _has_lasting_data_mount(storage: ServiceStorage) -> bool:
-    """A misplaced one counts too, since it shows that the data was meant to last."""
-    return bool(storage.data_mounts) or any(place.backing.is_lasting for place in _list_places(storage))

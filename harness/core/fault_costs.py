@@ -6,8 +6,6 @@ import msgspec
 
 NO_FAULT, NO_FAULT_OCCASION = "no fault", "no fault had been injected"
 LOSS_ACCEPTED, LOSS_NOT_ACCEPTED = "loss-accepted", "loss-not-accepted"  # codes of reasons; the first is also a checker's fact
-LOSS_UNPROMISED = "loss-unpromised"  # a checker's fact: why the system's manual, and not the user, accepts the loss
-LOSS_OCCASION = "loss-occasion"  # beside that fact: when the system loses those writes, as a clause, unless it is in a power cut
 
 
 class Outage(msgspec.Struct, omit_defaults=True):

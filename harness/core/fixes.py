@@ -70,24 +70,12 @@ class FoundRisk(msgspec.Struct):
     nodes: list[str]
 
 
-class UnsyncedReplicas(msgspec.Struct):
-    """The nodes with a run's data, in a system that may lose writes if all of them lose power. `says` is why it may, as a clause.
-
-    `unreplicated_state` names what the run's writes also depend on, if only one node has that.
-    """
-
-    nodes: list[str]
-    says: str
-    unreplicated_state: str = ""
-
-
 class RecordedRisks(msgspec.Struct):
     """The fields of the event `risks`. `unread` maps each node whose settings could not be read to the reason."""
 
     found: list[FoundRisk] = []
     unread: dict[str, str] = {}
     fails_over: bool = False  # something should replace a failed primary
-    unsynced: UnsyncedReplicas | None = None
     standing: list[FoundRisk] = []  # those that no run provokes, so they never explain a violation
 
 

@@ -32,7 +32,6 @@ class AssessedService(msgspec.Struct, omit_defaults=True):
     cache        what makes it a cache, whose losses fail nothing; "" for any other store
     no_takeover  why nothing takes over from its primary, as a clause; "" if something should
     application  the application through which the load went, if any
-    may_be_cache  it has a volume but default settings, which leave open whether its latest writes must last
     """
 
     name: str
@@ -41,7 +40,6 @@ class AssessedService(msgspec.Struct, omit_defaults=True):
     cache: str = ""
     no_takeover: str = ""
     application: str = ""
-    may_be_cache: bool = False
 
 
 class UntestedService(msgspec.Struct, omit_defaults=True):

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.fixes import Risk, UnsyncedReplicas
+from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
@@ -143,10 +143,6 @@ class Kafka(Database):
     async def read_client_risks(self, access: Access) -> Sequence[Risk]:
         """Return the risks of acks=1, and of topics that are created with too few replicas."""
         return self._topics.client_risks
-
-    def find_unsynced_replicas(self, site: Site) -> UnsyncedReplicas | None:
-        """Return the replicas, unless all of them flush each message."""
-        return self._topics.unsynced
 
     def list_caveats(self) -> Sequence[str]:
         """Say which topics differ from the run's, and whether one replica may acknowledge records alone."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.protocols.target import Access
@@ -165,12 +165,3 @@ def _compare_topics(counts: Mapping[str, int], replication: Replication) -> Iter
     if replication.configs:
         settings = ", ".join(f"{name}={value}" for name, value in replication.configs.items())
         yield f"the run's topics have {settings}, as {replication.model} has; a broker's setting does not override that"
-
-
-def name_unreplicated_state(brokers: Sequence[Broker], workload_options: Mapping[str, Any]) -> str:
-    """Return the internal topic that decides the load's transactions, if only one of several brokers has each of them; else ""."""
-    if len(brokers) == 1 or not workload_options.get(TRANSACTION_STATE.option):
-        return ""
-    count = count_replicas(brokers[0].metadata).get(TRANSACTION_STATE.name)
-    will_have_one = count is None and any(broker.configs.get(TRANSACTION_STATE.setting) == "1" for broker in brokers)
-    return TRANSACTION_STATE.name if count == 1 or will_have_one else ""

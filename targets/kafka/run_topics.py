@@ -6,19 +6,18 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite, SetupError
-from splitbrain.harness.core.fixes import Risk, UnsyncedReplicas
+from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.protocols.target import Access, Leaders, PlannedLoad, Site
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.kafka import fixes, preflight, run_objects, topology
 from splitbrain.targets.kafka.admin import read_topic_configs
 from splitbrain.targets.kafka.brokers import identify_broker, list_brokers
 from splitbrain.targets.kafka.connection import connect
-from splitbrain.targets.kafka.replication import Broker, Replication, choose_replication, list_replication_gaps, name_unreplicated_state
+from splitbrain.targets.kafka.replication import Broker, Replication, choose_replication, list_replication_gaps
 
 ADMIN_TIMEOUT_S = 20.0
 # A record that a broker deletes on purpose would look lost.
 KEEP_RECORDS = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
-DURABILITY = "Kafka promises durability by replication, not by fsync"
 
 
 class RunTopics:
@@ -30,7 +29,6 @@ class RunTopics:
         self.server_risks: dict[str, list[Risk]] = {}  # by node
         self.client_risks: list[Risk] = []
         self.caveats: list[str] = []
-        self.unsynced: UnsyncedReplicas | None = None
 
     async def create(self, site: Site, options: Mapping[str, Any], load: PlannedLoad) -> None:
         """Create the load's topics, and read which settings the brokers give them."""
@@ -54,12 +52,8 @@ class RunTopics:
         await run_objects.prepare_clients(access, load)
         # An earlier attempt may have created the topics on other brokers.
         assigned = (await topology.fetch_metadata(access, topics[:1])).topics[topics[0]].partitions[0].replicas
-        holders = [broker for broker in brokers if broker.id in assigned]
         await self._read_risks(brokers, len(assigned), topics[0], options)
         self._names = topics
-        names = [broker.access.node.name for broker in holders]
-        if any(fixes.NO_FLUSH in self.server_risks[name] for name in names):
-            self.unsynced = UnsyncedReplicas(names, DURABILITY, name_unreplicated_state(brokers, load.options))
 
     async def _read_risks(self, brokers: Sequence[Broker], count: int, topic: str, options: Mapping[str, Any]) -> None:
         """Note the risks in the settings that each broker applies to this topic."""

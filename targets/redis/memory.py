@@ -40,6 +40,11 @@ class Memory(NamedTuple):
         return self.limit > 0 and self.policy != "noeviction"
 
     @property
+    def evicts_any_key(self) -> bool:
+        """True if it also deletes keys to which their writer has given no expiry, which the volatile policies do not."""
+        return self.evicts and self.policy.startswith("allkeys-")
+
+    @property
     def nearly_full(self) -> bool:
         """True if less than the reserve is free."""
         return self.limit > 0 and self.limit - self.used < min(max(RESERVE_SHARE * self.limit, MIN_RESERVE), MAX_RESERVE)

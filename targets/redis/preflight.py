@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -21,10 +20,11 @@ from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import REQUEST_ERRORS, display_name, display_names, opening, serving_nodes
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer, login_hint
 from splitbrain.targets.redis import members
+from splitbrain.targets.redis.cache_settings import describe_cache_settings
 from splitbrain.targets.redis.connection import RedisConnection
 from splitbrain.targets.redis.data_paths import read_data_paths
 from splitbrain.targets.redis.memory import EVICT_HINT, Memory, assess_memory
-from splitbrain.targets.redis.reach import ServerFacts, add_reach, read_facts
+from splitbrain.targets.redis.reach import add_reach, read_facts
 from splitbrain.targets.redis.sentinels import ELECTION_S, describe_coordination
 from splitbrain.targets.redis.slots import read_slots
 from splitbrain.targets.redis.topology import (
@@ -42,8 +42,6 @@ from splitbrain.targets.redis.topology import (
 
 QUERY_TIMEOUT_S, WRITE_SAMPLE_S = 3.0, 1.0
 DEFAULT_NODE_TIMEOUT_MS = 15_000  # Redis's default for cluster-node-timeout
-DEFAULT_SNAPSHOTS, DEFAULT_FSYNC = "3600 1 300 100 60 10000", "everysec"
-OLD_EXAMPLE_SNAPSHOTS = "900 1 300 10 60 10000"  # in the example redis.conf before 6.2
 LOGIN_HINT = "export REDIS_PASSWORD=…; add -o user=NAME -o password=env:REDIS_PASSWORD"
 LOGIN_REFUSALS = ("Authentication", "NOAUTH", "WRONGPASS")
 UNTRIED = "whether user {} may write and remove the keys; that needs ACL DRYRUN, but a run checks it before its first write"
@@ -163,35 +161,8 @@ async def _add_limits(report: Survey, site: Site, infos: InfoByNode, options: Ma
     if not is_by_url(options):
         by_node = {access.node.name: server for access, server in zip(accesses, servers, strict=True)}
         report = report._replace(data_paths=await read_data_paths(site, options, by_node))
-    if all(map(is_persistence_switched_off, servers)):
-        report = report._replace(cache='save ""')
-    report = report._replace(has_default_persistence=all(map(has_default_persistence, servers)))
+    report = report._replace(cache=describe_cache_settings(servers))
     return add_reach(report, servers, str(options.get("database") or 0))
-
-
-def is_persistence_switched_off(server: ServerFacts) -> bool:
-    """Return whether the owner has turned snapshots off, and there is no append-only file."""
-    if server.info.get("aof_enabled") != "0" or (server.config or {}).get("save") != "":
-        return False
-    return not _has_old_defaults(server)
-
-
-def _has_old_defaults(server: ServerFacts) -> bool:
-    """Before 6.2, any argument or configuration file cleared the default snapshots, so their absence shows no intent."""
-    version = tuple(map(int, re.findall(r"\d+", server.info.get("redis_version", ""))))
-    return version < (6, 2)
-
-
-def has_default_persistence(server: ServerFacts) -> bool:
-    """Return whether the owner has asked for neither an append-only file nor other snapshots."""
-    if server.info.get("aof_enabled") != "0" or server.config is None:
-        return False
-    if server.config.get("appendfsync", DEFAULT_FSYNC) != DEFAULT_FSYNC:  # it has no effect without that file, but shows the intent
-        return False
-    snapshots = server.config.get("save")
-    if _has_old_defaults(server) and snapshots in ("", OLD_EXAMPLE_SNAPSHOTS):
-        return True
-    return snapshots == DEFAULT_SNAPSHOTS
 
 
 async def check_login(access: Access, port: str) -> None:

@@ -17,7 +17,7 @@ from splitbrain.targets.database import display_name
 from splitbrain.targets.redis.memory import MIB
 from splitbrain.targets.redis.topology import ask
 
-SETTINGS = ("notify-keyspace-events", "maxclients", "min-replicas-to-write", "stop-writes-on-bgsave-error", "save", "appendfsync", "dir")
+SETTINGS = ("notify-keyspace-events", "maxclients", "min-replicas-to-write", "stop-writes-on-bgsave-error", "save", "dir")
 FILE_SETTINGS = ("dbfilename", "appenddirname", "appendfilename")
 REPLICA_SETTINGS = ("replica-ignore-maxmemory",)
 RUN_EVENTS = frozenset("Ag$lszno")  # the classes of keyspace events that a run causes: all, generic, by type, new or overwritten key

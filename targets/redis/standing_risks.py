@@ -15,8 +15,8 @@ from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.memory_limit import MIB, MemoryBudget
 from splitbrain.targets.redis import topology
+from splitbrain.targets.redis.cache_settings import is_persistence_switched_off
 from splitbrain.targets.redis.memory import Memory
-from splitbrain.targets.redis.preflight import is_persistence_switched_off
 from splitbrain.targets.redis.reach import read_facts
 
 SLOW_LOOKUP = (
@@ -52,8 +52,7 @@ async def read_memory_budget(access: Access) -> MemoryBudget | None:
 async def _read_eviction_risks(access: Access) -> list[Risk]:
     info = topology.parse_info(await topology.ask(access, "INFO"))
     memory = Memory.from_info(info)
-    # The volatile policies delete only keys that their writer has given an expiry.
-    if not memory.limit or not memory.policy.startswith("allkeys-"):
+    if not memory.evicts_any_key:
         return []
     # Eviction is the purpose of a cache.
     if is_persistence_switched_off(await read_facts(access, info)):

@@ -27,7 +27,7 @@ class SimulatedRecreator:
     async def take_down(self, token: str) -> Evidence:
         world, store = self._world, self._world.store
         evidence = await self._faults.stop(token, list(world.servers), limit_s=0.0)
-        if store.is_throwaway or not store.mounts_data:
+        if not store.has_volumes or not store.mounts_data:
             for shard in world.shards:
                 for server in shard.servers:
                     shard.erase(server, token)
@@ -38,7 +38,7 @@ class SimulatedRecreator:
 
 def _describe_storage(store: Store) -> ServiceStorage:
     mounts = {DATA_FOLDER: Backing.IMAGE_VOLUME}
-    if store.is_throwaway:
+    if not store.has_volumes:
         return ServiceStorage(mounts, data_folders=[DATA_FOLDER])
     point = DATA_FOLDER if store.mounts_data else PARENT_FOLDER
     return ServiceStorage(mounts | {point: Backing.NAMED_VOLUME}, [point], [DATA_FOLDER], has_restart_policy=True)

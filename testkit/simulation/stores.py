@@ -40,7 +40,7 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     keeps_log      a primary keeps its log for a follower that is down
     resyncs        a follower whose log the primary has recycled gets a snapshot; otherwise it only repeats STUCK_LINE
     mounts_data    a named volume holds each server's data; otherwise it is one folder too high, so `down` erases the data
-    is_throwaway   its project has neither volumes nor restart policies
+    has_volumes    False if its project has neither volumes nor restart policies
     steady_timers  a primary's timers are monotonic; otherwise they wait for a wall clock that has jumped back
     checks_space   a primary with a full disk refuses writes; otherwise it acknowledges and drops them
     obeys_skew     a clock fault reaches a server; otherwise it goes on reporting the true time
@@ -75,7 +75,7 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     keeps_log: bool = True
     resyncs: bool = True
     mounts_data: bool = True
-    is_throwaway: bool = False
+    has_volumes: bool = True
     steady_timers: bool = True
     checks_space: bool = True
     obeys_skew: bool = True

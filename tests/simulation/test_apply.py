@@ -48,8 +48,8 @@ def test_the_other_rows_are_those_of_the_changed_project(tmp_path):
     assert assessment.rows["apply"].writes_down_s > 0
 
 
-def test_an_erasing_change_fails_even_a_throwaway_project(tmp_path):
-    assessment = apply(tmp_path, Store(nodes=1, is_throwaway=True, syncs=False), ERASES, "apply")
+def test_an_erasing_change_fails_a_project_without_volumes(tmp_path):
+    assessment = apply(tmp_path, Store(nodes=1, has_volumes=False, syncs=False), ERASES, "apply")
     part = assessment.get_part("apply")
     assert (assessment.exit_code, assessment.rows["apply"].lost) == (1, len(part.truth.lost))
     assert [EMPTYING in fix.says for fix in assessment.results.fixes] == [True]

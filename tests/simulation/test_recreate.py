@@ -1,4 +1,4 @@
-"""What the row `recreate` makes of erased data: a finding with its fix, an accepted one, or a loss that was not promised."""
+"""What the row `recreate` makes of erased data: a finding with its fix, which only its own line or a cache's settings accept."""
 
 import json
 
@@ -15,11 +15,7 @@ from testkit.simulation.stores import Store
 
 ONLY_THE_ROW = ("--nemesis", "assess,recreate")
 MISPLACED = Store(nodes=1, mounts_data=False)
-THROWAWAY = Store(is_throwaway=True)
-
-
-def read_verdict(assessment):
-    return " ".join(assessment.printed.split())
+NO_VOLUMES = Store(has_volumes=False)
 
 
 def test_the_fix_names_the_folder_and_the_misplaced_volume_but_no_setting(tmp_path):
@@ -30,40 +26,30 @@ def test_the_fix_names_the_folder_and_the_misplaced_volume_but_no_setting(tmp_pa
     assert fix.action.startswith(f"Mount a new named volume at {DATA_FOLDER} in db1")
 
 
-def test_the_printed_line_accepts_the_finding(tmp_path):
-    printed = run(tmp_path / "first", MISPLACED, *ONLY_THE_ROW).printed
+@pytest.mark.parametrize("store", [MISPLACED, NO_VOLUMES])
+def test_the_printed_line_accepts_the_finding(tmp_path, store):
+    printed = run(tmp_path / "first", store, *ONLY_THE_ROW).printed
     (line,) = [line[line.index("accept.") :] for line in printed.splitlines() if 'accept."' in line]
     (tmp_path / "accept.toml").write_text(line)
-    assessment = run(tmp_path / "second", MISPLACED, *ONLY_THE_ROW, "--accept", str(tmp_path / "accept.toml"))
+    assessment = run(tmp_path / "second", store, *ONLY_THE_ROW, "--accept", str(tmp_path / "accept.toml"))
     assert assessment.exit_code == 0
     assert assessment.rows["recreate"].lost > 0
 
 
-def test_a_throwaway_cluster_has_not_promised_to_keep_its_data(tmp_path):
-    assessment = run(tmp_path, THROWAWAY, *ONLY_THE_ROW)
-    row = assessment.rows["recreate"]
-    assert (assessment.exit_code, row.findings) == (0, [])
-    assert row.lost == len(assessment.get_part("recreate").truth.lost) > 0
-    assert "it loses writes when compose down and up are run (a throwaway project" in read_verdict(assessment)
-    assert "why a warning" in read_verdict(assessment)
-    assert [DATA_FOLDER in cure.action for cure in row.cures] == [True]
+def test_a_cluster_without_volumes_or_restart_policies_fails_and_gets_named_volumes(tmp_path):
+    assessment = run(tmp_path, NO_VOLUMES, *ONLY_THE_ROW)
+    part = assessment.get_part("recreate")
+    assert assessment.exit_code == 1
+    assert assessment.rows["recreate"].lost == len(part.truth.lost) > 0
+    (fix,) = part.results.fixes
+    assert f"named volume for each at {DATA_FOLDER}" in fix.action
 
 
-@pytest.mark.parametrize(("store", "limit"), [(THROWAWAY, "0s"), (THROWAWAY, "1h"), (MISPLACED, "1h")])
+@pytest.mark.parametrize(("store", "limit"), [(NO_VOLUMES, "0s"), (NO_VOLUMES, "1h"), (MISPLACED, "1h")])
 def test_erased_data_exceeds_any_limit_on_the_loss(tmp_path, store, limit):
     assessment = run(tmp_path, store, *ONLY_THE_ROW, "--max-loss", limit)
     assert assessment.exit_code == 1
     assert [DATA_FOLDER in fix.action for fix in assessment.get_part("recreate").results.fixes] == [True]
-
-
-def test_only_the_loss_of_a_throwaway_cluster_is_excused(tmp_path):
-    folder = run(tmp_path, Store(nodes=1, is_throwaway=True), *ONLY_THE_ROW).get_part("recreate").folder
-    history = folder / "history.jsonl"
-    *earlier, last = history.read_text().splitlines()
-    final_read = json.loads(last)
-    final_read["value"].append(10**6)  # nobody has written it
-    history.write_text("\n".join([*earlier, json.dumps(final_read), ""]))
-    assert sb.check(folder).results.valid is False
 
 
 @pytest.mark.parametrize("store", [Store(nodes=1), MISPLACED])
@@ -81,7 +67,7 @@ def test_the_finding_does_not_stop_the_episodes(tmp_path):
     assert [episodes.valid for episodes in assessment.results.assessed.episodes] == [True]
 
 
-def test_a_cache_stays_a_cache_in_a_throwaway_project(tmp_path):
-    own = run(tmp_path, THROWAWAY, *ONLY_THE_ROW).get_part("recreate").results
+def test_a_cache_needs_no_volume(tmp_path):
+    own = run(tmp_path, NO_VOLUMES, *ONLY_THE_ROW).get_part("recreate").results
     row = judge_row(Part("cache", "recreate", ""), own, is_cache=True, accepted={})
     assert (format_row_verdict(row, own), row.cures) == ("allowed in a cache", [])

@@ -164,11 +164,10 @@ async def test_a_broker_is_ready_only_when_it_has_caught_up(cluster):
         ({"min.insync.replicas": "1", UNCLEAN_ELECTION: "true"}, [fixes.UNCLEAN_LEADERS, fixes.LONE_LEADER]),
     ],
 )
-async def test_risks_and_the_promise_follow_the_brokers_defaults(cluster, configs, risks):
+async def test_risks_follow_the_brokers_defaults(cluster, configs, risks):
     cluster.topic_configs |= configs
     await cluster.target.set_up(cluster.site)
     assert await cluster.target.read_server_risks(cluster.site.accesses(1)[0]) == risks
-    assert (cluster.target.find_unsynced_replicas(cluster.site) is not None) == (fixes.NO_FLUSH in risks)
     assert ("min.insync.replicas" in str(cluster.target.list_caveats())) == (fixes.LONE_LEADER in risks)
 
 
@@ -249,12 +248,12 @@ async def test_a_given_number_of_replicas_holds_and_weaker_topics_are_named(clus
     assert "default.replication.factor" in default and "orders" in existing
 
 
-async def test_a_power_cut_is_judged_by_the_broker_that_really_has_the_topic(cluster):
+async def test_a_topic_from_an_earlier_attempt_has_its_risks_read(cluster):
     cluster.follow_project(1, min_in_sync=1)
     del cluster.topic_configs["flush.messages"]
     cluster.add_topic("abc123-set", (3,))  # from an attempt under another controller
     await cluster.set_up()
-    assert cluster.target.find_unsynced_replicas(cluster.site).nodes == ["n3"]
+    assert fixes.NO_FLUSH in await cluster.target.read_server_risks(cluster.site.accesses(1)[2])
 
 
 async def test_the_run_keeps_the_replicas_for_which_its_faults_were_chosen(cluster):

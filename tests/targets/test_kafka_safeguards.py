@@ -13,7 +13,7 @@ from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Node, PlannedLoad
 from splitbrain.harness.core.target_loading import read_target_options
-from splitbrain.targets.kafka import Kafka, admin, preflight, run_objects, run_topics, topology
+from splitbrain.targets.kafka import Kafka, admin, fixes, preflight, run_objects, run_topics, topology
 from splitbrain.targets.kafka.admin import Metadata, Partition, Topic
 from splitbrain.targets.kafka.detect import UNCLEAN_ELECTION
 from splitbrain.targets.kafka.errors import BrokerError
@@ -104,11 +104,11 @@ async def test_a_late_answer_lets_the_set_up_be_repeated(brokers, monkeypatch):
         await make_target().set_up(make_site())
 
 
-async def test_one_replica_that_does_not_flush_voids_the_promise(brokers):
+async def test_one_replica_that_does_not_flush_is_a_risk(brokers):
     brokers[1].configs = {}
     target, site = make_target(), make_site()
     await target.set_up(site)
-    assert target.find_unsynced_replicas(site) is not None
+    assert fixes.NO_FLUSH in await target.read_server_risks(site.accesses(1)[1])
 
 
 async def test_the_brokers_retention_does_not_apply_to_the_runs_topics(brokers):
@@ -121,15 +121,6 @@ async def test_a_question_about_a_topic_does_not_create_it():
     connection = AsyncMock()
     await admin.read_metadata(connection, ["abc123-set"])
     assert connection.ask.call_args.args[0].allow_auto_topic_creation is False
-
-
-@pytest.mark.parametrize(("txn", "factor", "state"), [(True, "1", "__transaction_state"), (True, "3", ""), (False, "1", "")])
-async def test_the_verdict_learns_that_transactions_depend_on_one_broker(brokers, txn, factor, state):
-    brokers[0].configs = {"transaction.state.log.replication.factor": factor}
-    target, site = make_target(), make_site()
-    target.planned_load = PlannedLoad("log", {"txn": txn}, ["log0"])
-    await target.set_up(site)
-    assert target.find_unsynced_replicas(site).unreplicated_state == state
 
 
 async def test_only_topics_with_the_runs_prefix_are_deleted(monkeypatch):

@@ -9,13 +9,14 @@ from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.targets.redis import Redis, members, preflight
+from splitbrain.targets.redis.cache_settings import describe_cache_settings
 from splitbrain.targets.redis.reach import ServerFacts
 
+DEFAULT_SNAPSHOTS = "3600 1 300 100 60 10000"
 
-@pytest.mark.parametrize(
-    ("snapshots", "is_default", "is_cache"), [("3600 1 300 100 60 10000", True, False), ("60 1", False, False), ("", False, True)]
-)
-async def test_the_survey_reports_the_persistence_and_the_data_folder(monkeypatch, snapshots, is_default, is_cache):
+
+@pytest.mark.parametrize(("snapshots", "is_cache"), [(DEFAULT_SNAPSHOTS, False), ("60 1", False), ("", True)])
+async def test_the_survey_reports_the_persistence_and_the_data_folder(monkeypatch, snapshots, is_cache):
     info = {"role": "master", "connected_slaves": "0", "aof_enabled": "0", "redis_version": "7.0.15"}
     facts = ServerFacts("cache", info, {"save": snapshots, "dir": "/data"}, [], [])
     for name, answer in {"_inspect_server": info, "read_facts": facts, "_find_denial": "", "_has_other_writers": False}.items():
@@ -25,6 +26,31 @@ async def test_the_survey_reports_the_persistence_and_the_data_folder(monkeypatc
     target = Redis(read_target_options(Redis, {}))
     node = Node("n1", 0, instance=Instance("Redis", ports={"client": 6379}))
     survey = await target.survey(ClientSite([node], target.opt, None, "abc123"))
-    assert survey.has_default_persistence is is_default
     assert bool(survey.cache) is is_cache
     assert survey.data_folders == {"n1": ("/data",)}
+
+
+def describe_server(save=DEFAULT_SNAPSHOTS, **info):
+    return ServerFacts("db", {"aof_enabled": "0", "redis_version": "7.0.15", **info}, {"save": save}, [], [])
+
+
+EVICTING = describe_server(aof_enabled="1", maxmemory="1000", maxmemory_policy="allkeys-lru")
+
+
+@pytest.mark.parametrize(
+    ("servers", "is_cache"),
+    [
+        ([describe_server()], False),
+        ([describe_server(save="")], True),
+        ([describe_server(save="", aof_enabled="1")], False),
+        ([describe_server(save="", redis_version="6.0.9")], False),
+        ([EVICTING], True),
+        ([describe_server(maxmemory="0", maxmemory_policy="allkeys-lru")], False),
+        ([describe_server(maxmemory="1000", maxmemory_policy="volatile-lru")], False),
+        ([describe_server(maxmemory="1000", maxmemory_policy="noeviction")], False),
+        ([describe_server(save=""), describe_server()], False),
+        ([describe_server(save=""), EVICTING], True),
+    ],
+)
+def test_a_cache_stores_nothing_or_may_evict_any_key_on_every_server(servers, is_cache):
+    assert bool(describe_cache_settings(servers)) is is_cache

@@ -12,7 +12,8 @@ from splitbrain.targets.mongodb.connection import PRIMARY
 from splitbrain.targets.postgres import preflight as postgres
 from splitbrain.targets.postgres.reach import SLOTS_SQL
 from splitbrain.targets.redis import reach as redis
-from splitbrain.targets.redis.preflight import _build_survey, is_persistence_switched_off
+from splitbrain.targets.redis.cache_settings import is_persistence_switched_off
+from splitbrain.targets.redis.preflight import _build_survey
 from splitbrain.targets.sql.reach import Reach
 
 NOW = datetime(2025, 1, 1)

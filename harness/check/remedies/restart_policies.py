@@ -41,11 +41,10 @@ def explain_unsafe_policy(change: Change, runs: Iterable[Events], written: Colle
     """
     services = {setting.rpartition("=")[0] for setting in change.settings}
     for events in runs:
-        is_cache = any(event["event"] == "subject" and event.get("cache") for event in events)
         roles = find_nodes_event(events).get("roles", {})
         for risk in list_spreading_risks(events):
             is_restarted = any(roles.get(node) in services for node in risk.nodes)
-            if is_restarted and not is_cache and risk.action not in written:
+            if is_restarted and risk.action not in written:
                 return f"a crash could then erase the replicas' data too, so first make the writes durable: {risk.says}"
     return ""
 

@@ -42,8 +42,8 @@ def add_volume_fixes(events: Events, results: Results) -> None:
     host_names = list_host_name_fixes(erasure, MECHANISM)
     fixes = [*list_volume_fixes(erasure, events), *host_names]
     if explains_loss(erasure, results.at_end):
-        # Whatever is lost also fits the settings about syncing and replication. Only a system that stores nothing needs them too.
-        coincidental = LOSS_RULES.keys() - ({"crash"} if erasure.is_in_memory else set())
+        # Whatever is lost also fits the settings about syncing and replication. Only a system that is set up as a cache needs them too.
+        coincidental = LOSS_RULES.keys() - ({"crash"} if erasure.has_cache_settings else set())
         results.fixes = [*fixes, *(fix for fix in results.fixes if fix.mechanism not in coincidental)]
     elif not BROKEN_NODE_TYPES.isdisjoint(results.broken):
         results.fixes = [*host_names, *results.fixes] if results.fixes else fixes

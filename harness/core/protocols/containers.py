@@ -250,13 +250,12 @@ class Survey(NamedTuple):
     data_paths  for servers that can share those folders: node -> each file, or folder with a final slash, that it needs for itself ->
                 "", or the NAME=VALUE with which it would begin to write that
     stored_hosts  the host names by which the data refers to its own servers, so that a server with another name is no member
-    cache       the setting by which every server's persistence is explicitly switched off; "" if there is none
+    cache       the settings, of all servers, that only a cache has, such as persistence that is switched off; "" if there are none
     without_data  the nodes that look like its servers but store nothing, such as arbiters
     replicas    how many nodes will hold the run's data; 0 if all do. With 1, the rows await no takeover
     without_replica  the nodes that hold data, but are known to get none of the run's; no row takes one of them for a replica
     controller  the node that now chooses the primaries, if it is none itself; an assessment then kills it too
     coordination  for built-in targets: all nodes that choose the primary; the containers of `Instance.helpers` count without being named
-    has_default_persistence  the system often serves as a cache, and every server has its default settings, which lose writes in a crash
     """
 
     roles: Mapping[str, str] = {}
@@ -288,7 +287,6 @@ class Survey(NamedTuple):
     without_data: tuple[str, ...] = ()
     controller: str = ""
     coordination: Coordination = Coordination()
-    has_default_persistence: bool = False
     replicas: int = 0
     without_replica: tuple[str, ...] = ()
     data_paths: Mapping[str, Mapping[str, str]] = {}

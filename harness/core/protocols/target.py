@@ -16,7 +16,7 @@ import msgspec
 
 from splitbrain.harness.core.durations import AssumedSeconds
 from splitbrain.harness.core.errors import Unsupported, UsageError
-from splitbrain.harness.core.fixes import Risk, UnsyncedReplicas
+from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
@@ -552,13 +552,6 @@ class Target:
         Called like `read_server_risks`, but also for the nodes that serve no clients. They never fail a verdict.
         """
         return ()
-
-    def find_unsynced_replicas(self, site: Site) -> UnsyncedReplicas | None:
-        """Return the nodes with the run's data, if the manual promises durability only by replication. Called after `set_up`.
-
-        A loss when all of them lose power is then shown, but is invalid only beyond --max-loss.
-        """
-        return None
 
     def list_caveats(self) -> Sequence[str]:
         """Return warnings for the verdict on how the owner's data is less safe than the run's. Called after `set_up`."""

@@ -69,5 +69,5 @@ def _merge_services(before: Sequence[AssessedService], after: Sequence[AssessedS
     services = {service.name: service for service in before}
     for service in after:
         was_store = service.name in services and not services[service.name].cache
-        services[service.name] = replace(service, cache="") if was_store else service  # losing its volume must not excuse its loss
+        services[service.name] = replace(service, cache="") if was_store else service  # a change must not excuse its own loss
     return list(services.values())

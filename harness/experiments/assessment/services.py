@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from splitbrain.harness.core.failures import list_failure_names
 from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.harness.core.target_loading import load_target_class
-from splitbrain.harness.experiments.assessment.caches import find_cache_setting, may_be_cache
+from splitbrain.harness.experiments.assessment.caches import find_cache_setting
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preparation.decision import Decision, decide
 from splitbrain.harness.run.preparation.facts import Facts
@@ -51,9 +51,8 @@ class Service:
         layout = setup.describe_layout()
         title = self.system.title if self.system is not None else setup.target.name
         application = setup.application.name if setup.application is not None else ""
-        is_open = self.system is not None and not application and may_be_cache(self.system, self.facts)
         no_takeover = layout.explain_no_takeover()
-        return AssessedService(self.name, title, layout.data_nodes, self.cache, no_takeover, application, may_be_cache=is_open)
+        return AssessedService(self.name, title, layout.data_nodes, self.cache, no_takeover, application)
 
 
 def list_services(request: Request, facts: Facts) -> list[Service]:
@@ -63,7 +62,7 @@ def list_services(request: Request, facts: Facts) -> list[Service]:
     if not _covers_each_system(request, facts):
         system = decide(request, facts).system
         name = _name_service(system) if system is not None else Path(request.plan.target).stem
-        cache = find_cache_setting(system, request.plan, facts) if system is not None else ""
+        cache = find_cache_setting(system, request.plan, facts.project) if system is not None else ""
         return [Service(name, system, *_ask_for_episodes(request, facts), cache)]
     request, facts = _ask_for_episodes(request, facts)
     project, services = facts.project, []
@@ -72,7 +71,7 @@ def list_services(request: Request, facts: Facts) -> list[Service]:
         own_request = replace(request, plan=replace(request.plan, target_options=options))
         located = narrow_selection(facts.located, system, whole_project)
         own_facts = replace(facts, located=located, project=replace(project, systems=[system], unknown_services=[]))
-        services.append(Service(name, system, own_request, own_facts, find_cache_setting(system, request.plan, facts)))
+        services.append(Service(name, system, own_request, own_facts, find_cache_setting(system, request.plan, facts.project)))
     return sorted(services, key=lambda service: bool(service.cache))
 
 

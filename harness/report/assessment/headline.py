@@ -8,7 +8,6 @@ from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED
 from splitbrain.harness.check.assessment import lacks_only_time
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
-from splitbrain.harness.core.fault_costs import LOSS_OCCASION
 from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, STEP_FAILED
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.restarts import STAYS_DOWN
@@ -17,8 +16,6 @@ from splitbrain.harness.core.verdict import CUT_SHORT
 from splitbrain.harness.report.assessment.losses import format_share, rank_loss
 from splitbrain.harness.report.assessment.rows import (
     describe_service,
-    explain_unpromised_loss,
-    find_checker_fact,
     get_assessed,
     has_two_primaries,
     list_played,
@@ -65,7 +62,7 @@ def write_headline(results: Results) -> str:
 
 
 def _describe_service_outcome(results: Results, service: AssessedService) -> str:
-    outcome = f"{describe_service(service)} {_describe_outcome(results, service)}{_describe_unpromised(results, service)}"
+    outcome = f"{describe_service(service)} {_describe_outcome(results, service)}"
     return "; ".join([outcome, *_list_costs(results, service), *_list_assumptions(results, service)])
 
 
@@ -105,24 +102,6 @@ def _describe_missing_starts(rows: Sequence[AssessedRow]) -> Iterator[str]:
         yield f"a container stays down in {format_count(left, 'failure')}, as no restart policy starts it"
 
 
-def _describe_unpromised(results: Results, service: AssessedService) -> str:
-    """Return the end of a service's clause if it has losses that its manual or its project allows; else ""."""
-    if service.cache:  # its clause says that it loses writes
-        return ""
-    rows = [row for row in results.assessment if row.service == service.name]
-    has_failed_by_loss = HARMS[LOST_WRITE] in _count_harms(results, rows)  # then nobody asks why this one passes
-    clauses = []
-    for row in (*results.assessment, *get_assessed(results).episodes):
-        if row.service == service.name and row.lost and (why := explain_unpromised_loss(results.parts[row.part])):
-            power_cut = "all replicas lose power" if service.nodes > 1 else "it loses power"
-            occasion = find_checker_fact(results.parts[row.part], LOSS_OCCASION) or power_cut
-            if has_failed_by_loss:
-                clauses.append(f"; it also loses writes when {occasion}")
-            else:
-                clauses.append(f"; it loses writes when {occasion} ({why})")
-    return "".join(dict.fromkeys(clauses))
-
-
 def _describe_outcome(results: Results, service: AssessedService) -> str:
     assessed = get_assessed(results)
     rows = [row for row in results.assessment if row.service == service.name]
@@ -134,8 +113,6 @@ def _describe_outcome(results: Results, service: AssessedService) -> str:
         clauses += [f"{harm} in {format_count(count, 'failure')}" for harm, count in others]
         if first[0] == HARMS[LOST_WRITE]:
             clauses[0] += _describe_worst_loss(results, rows)
-        if service.may_be_cache and first[0] == HARMS[LOST_WRITE]:
-            clauses[0] += ", which matters only if it holds jobs or other lasting data"
         return ", and ".join(clauses)
     outcome = _describe_passed_rows(results, rows, sum(failure != EPISODES for failure in missing), service)
     if harms := _count_harms(results, episodes):
@@ -166,8 +143,6 @@ def _describe_passed_rows(results: Results, rows: Sequence[AssessedRow], missing
     if undecided := missing + sum(row.valid is not True for row in rows):
         return f"has no verdict for {undecided} of {total}"
     excused = [row for row in rows if row.findings or row.lost]
-    if excused and all(not row.findings and explain_unpromised_loss(results.parts[row.part]) for row in excused):
-        return f"kept its promises in {total}"
     if excused and service.cache and all(finding.is_cache_loss for row in excused for finding in row.findings):
         return f"loses writes in {len(excused)} of {total}, as a cache may"
     if excused:

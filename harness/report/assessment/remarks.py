@@ -23,7 +23,6 @@ from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.assessment.findings import COST_LABEL, UNKNOWN_COST, locate_action
 from splitbrain.harness.report.assessment.rows import (
-    explain_unpromised_loss,
     format_seconds,
     get_assessed,
     list_played,
@@ -68,7 +67,6 @@ def describe_scope(results: Results) -> Iterator[Part]:
     yield "change", _describe_changes(results)
     yield REST_LABEL, _collect(results, _describe_remarks)
     yield "accepted", _collect(results, _describe_accepted)
-    yield "why a warning", _collect(results, _describe_unpromised)
     caches = [service for service in assessed.services if service.cache]
     yield "cache", [f"{cache.name} has {cache.cache}, so its losses fail nothing; with --max-loss 0s they do" for cache in caches]
     yield "failover", _describe_takeovers(results)
@@ -212,14 +210,8 @@ def _describe_remarks(row: AssessedRow, own: Results) -> list[str]:
 
 
 def _describe_accepted(row: AssessedRow, own: Results) -> Iterator[str]:
-    if not explain_unpromised_loss(own):
-        yield describe_accepted_loss(own)
+    yield describe_accepted_loss(own)
     yield from (f"{finding.type} ×{finding.count:,} ({finding.accepted})" for finding in row.findings if finding.accepted)
-
-
-def _describe_unpromised(row: AssessedRow, own: Results) -> Iterator[str]:
-    if (why := explain_unpromised_loss(own)) and not any(finding.is_cache_loss for finding in row.findings):
-        yield f"this loss is only a warning ({why}); with --max-loss 0s it fails the test"
 
 
 def _describe_forced_stops(results: Results) -> list[str]:

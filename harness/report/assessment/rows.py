@@ -11,7 +11,6 @@ from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost
 from splitbrain.harness.check.assessment import lacks_only_time
 from splitbrain.harness.core.failures import get_expectation, list_failure_names
 from splitbrain.harness.core.failures.declaration import Expectation
-from splitbrain.harness.core.fault_costs import LOSS_UNPROMISED
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.assessment.losses import format_loss_cell
@@ -229,17 +228,6 @@ def _format_recovery(row: AssessedRow, own: Results) -> str:
     return NOT_TIMED if row.recovered_s is None else format_seconds(row.recovered_s)
 
 
-def explain_unpromised_loss(own: Results) -> str:
-    """Return why the system's manual allows what a part has lost, or "" if it has no such loss."""
-    return find_checker_fact(own, LOSS_UNPROMISED)
-
-
-def find_checker_fact(own: Results, name: str) -> str:
-    """Return the text that one of a part's checkers has under this name, or ""."""
-    texts = ((checker.get("facts") or {}).get(name) for checker in own.checkers.values())
-    return next(filter(None, texts), "")
-
-
 def format_row_verdict(row: AssessedRow, own: Results) -> str:
     """Return a row's verdict in a word or two."""
     if row.valid is False:
@@ -248,8 +236,6 @@ def format_row_verdict(row: AssessedRow, own: Results) -> str:
         return "too short to tell" if lacks_only_time(row) else "unknown"
     if row.findings and all(finding.is_cache_loss for finding in row.findings):
         return "allowed in a cache"
-    if explain_unpromised_loss(own):
-        return "warning"
     if any(finding.accepted for finding in row.findings) or describe_accepted_loss(own):
         return "accepted"
     return "warning" if has_two_primaries(row) or row.left_down or row.cures else "valid"

@@ -39,13 +39,12 @@ async def record_risks(setup: Setup, access: Access, emit: Callable[[str, Mappin
     recorded.fails_over = target.elections and setup.plan.admission.fails_over
     if setup.application is not None:
         recorded.found = [_qualify_client_risk(each) if each.client else each for each in recorded.found]
-    recorded.unsynced = target.find_unsynced_replicas(access.site)
     recorded.standing = await read_standing_risks(target, access)
     if setup.plan.failure and setup.describe_layout().has_replicas and not recorded.fails_over:
         emit(UNMANAGED_EVENT, {"usual_manager": setup.plan.admission.coordination.usual_manager})
     for caveat in target.list_caveats():
         emit("untested", {"says": caveat})
-    if recorded.found or recorded.unread or recorded.unsynced or recorded.standing:
+    if recorded.found or recorded.unread or recorded.standing:
         emit(RISKS_EVENT, msgspec.to_builtins(recorded))
 
 

@@ -143,7 +143,7 @@ class SystemReport(msgspec.Struct):
     settings    those that a restart may change; never displayed
     evidence    sentences about the faults that need evidence; filled in by `look`
     topology    that of the nodes that run the target, so without a helper system
-    cache       the setting by which its persistence is explicitly switched off
+    cache       its settings that only a cache has
     stores_nothing  why it has no write to lose, as a clause; "" if it stores data
     controller  the container of `Survey.controller`
     without_replica  the containers of `Survey.without_replica`
@@ -151,8 +151,8 @@ class SystemReport(msgspec.Struct):
     shared_data  its servers that keep their data in the same place as another
     decision    filled in by `look`
 
-    `reaches`, `hidden`, `risk`, `fails_over`, `may_be_starting`, `has_default_persistence`, `replicas`, `stored_hosts`,
-    `free_connections` and `connections_per_client` are those of the `Survey`.
+    `reaches`, `hidden`, `risk`, `fails_over`, `may_be_starting`, `replicas`, `stored_hosts`, `free_connections` and
+    `connections_per_client` are those of the `Survey`.
     """
 
     target: str
@@ -201,7 +201,6 @@ class SystemReport(msgspec.Struct):
     cache: str = ""
     controller: str = ""
     coordination: Coordination = Coordination()
-    has_default_persistence: bool = False
     stores_nothing: str = ""
     replicas: int = 0
     without_replica: tuple[str, ...] = ()
@@ -526,7 +525,7 @@ def _apply_survey(report: SystemReport, survey: Survey) -> None:
     report.holds, report.fails_over = survey.holds, survey.fails_over
     report.warnings, report.answered, report.unsafe = list(survey.warnings), True, bool(survey.unsafe)
     report.may_be_starting, report.cache = survey.may_be_starting, survey.cache
-    report.has_default_persistence, report.replicas = survey.has_default_persistence, survey.replicas
+    report.replicas = survey.replicas
     report.wrong = survey.unsafe or (survey.trouble and f"{BROKEN_PREFIX}{survey.trouble}")
     report.way_out = report.wrong and (survey.way_out or ("test a copy of it" if survey.unsafe else REPAIR_HINT))
 

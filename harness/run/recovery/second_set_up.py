@@ -17,7 +17,7 @@ from typing import Any
 from splitbrain.harness.core.erasure import read_erasure
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.recreation import RECREATION_DOUBT, SET_UP_AGAIN, RepeatsSetUp
+from splitbrain.harness.core.protocols.recreation import SET_UP_AGAIN, RepeatsSetUp
 from splitbrain.harness.core.readiness import RETRY_INTERVAL_S, retry_hook, start_ready_timeout
 from splitbrain.harness.core.util.deadlines import finish_all
 from splitbrain.harness.store.events import EventLog
@@ -46,16 +46,16 @@ class SecondSetUp:
         """Set the system up if it needs that, and wait for its start."""
         erasure = read_erasure(self._events.seen)
         if erasure is not None:
-            await self._restore(erasure.is_total, erasure.has_hit_holders, erasure.is_throwaway)
+            await self._restore(erasure.is_total, erasure.has_hit_holders)
 
     async def restore(self, occasion: str, is_total: bool) -> None:
         """Do the same after something else has emptied some nodes, or all."""
         self._occasion = occasion
-        await self._restore(is_total, has_hit_holders=True, is_throwaway=False)
+        await self._restore(is_total, has_hit_holders=True)
 
-    async def _restore(self, is_total: bool, has_hit_holders: bool, is_throwaway: bool) -> None:
+    async def _restore(self, is_total: bool, has_hit_holders: bool) -> None:
         if is_total:
-            await self._try_set_up(is_throwaway)
+            await self._try_set_up()
         else:
             self._was_withheld = bool(self._plan.set_up)
         await self._await_first_start()
@@ -76,7 +76,7 @@ class SecondSetUp:
             self._was_withheld = False
             self._events.emit("warning", {"says": NOT_REPEATED.format(occasion=self._occasion)})
 
-    async def _try_set_up(self, is_throwaway: bool) -> None:
+    async def _try_set_up(self) -> None:
         try:
             if self._plan.set_up:
                 await self._repeat_command()
@@ -85,9 +85,8 @@ class SecondSetUp:
             if self._loaded is not self._system:
                 await self._repeat_hook(self._loaded)
         except SplitbrainError as error:
-            # Elsewhere, the erased data is a finding whether or not it can be counted.
-            kind = RECREATION_DOUBT if is_throwaway else "warning"
-            self._events.emit(kind, {"says": f"the empty system could not be set up again: {error.seen}"})
+            # The erased data is a finding whether or not it can be counted.
+            self._events.emit("warning", {"says": f"the empty system could not be set up again: {error.seen}"})
         self._events.emit(SET_UP_AGAIN, {})
 
     async def _repeat_hook(self, running: Running) -> None:

@@ -117,18 +117,9 @@ def test_a_new_host_name_explains_the_failure_although_the_volume_is_kept(folder
     assert read_erasure(events).is_total is bool(folders)
 
 
-@pytest.mark.parametrize(
-    ("other", "is_throwaway"),
-    [(ServiceStorage(), True), (ServiceStorage(has_restart_policy=True), False), (describe({DATA: NAMED}), False)],
-)
-def test_any_service_can_show_that_the_project_is_meant_to_last(other, is_throwaway):
-    erasure, _ = take_down(db=describe({DATA: IMAGE}), web=other)
-    assert erasure.is_throwaway is is_throwaway
-
-
-def test_a_misplaced_volume_shows_that_too():
+def test_a_misplaced_volume_keeps_nothing():
     erasure, _ = take_down(db=describe({"/var/lib/db": NAMED, DATA: IMAGE}))
-    assert (erasure.is_total, erasure.is_throwaway) == (True, False)
+    assert erasure.is_total
 
 
 def test_one_node_that_keeps_its_data_prevents_a_second_set_up():

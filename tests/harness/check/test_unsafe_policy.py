@@ -25,7 +25,7 @@ def record(nodes=("n1", "n2"), cache=""):
         (record(), "redis", [NO_APPEND_ONLY_FILE.action], False),
         (record(), "web", [], False),
         (record(nodes=["n1"]), "redis", [], False),
-        (record(cache='save ""'), "redis", [], False),
+        (record(cache='save ""'), "redis", [], True),
     ],
 )
 def test_a_restart_policy_needs_durable_writes(events, service, written, is_refused):

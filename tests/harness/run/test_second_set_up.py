@@ -8,14 +8,14 @@ import pytest
 
 import splitbrain as sb
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, RECREATION_DOUBT, SET_UP_AGAIN, Backing, ServiceStorage
+from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, SET_UP_AGAIN, Backing, ServiceStorage
 from splitbrain.harness.run.recovery import second_set_up
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
 
 KEPT = ServiceStorage({"/data": Backing.NAMED_VOLUME}, ["/data"], ["/data"])
 ERASED = ServiceStorage(data_folders=["/data"], has_restart_policy=True)
-THROWAWAY = ServiceStorage(data_folders=["/data"])
+WITHOUT_POLICY = ServiceStorage(data_folders=["/data"])
 
 
 @pytest.fixture
@@ -69,10 +69,10 @@ def test_a_system_with_data_gets_neither_and_is_told_so_only_if_it_stays_broken(
     assert events.seen[-1]["says"] == second_set_up.NOT_REPEATED.format(occasion="`down` and `up`")
 
 
-@pytest.mark.parametrize(("storage", "kind"), [(THROWAWAY, RECREATION_DOUBT), (ERASED, "warning")])
-def test_a_failed_set_up_is_no_finding_against_a_throwaway_project(bring_up, storage, kind):
+@pytest.mark.parametrize("storage", [WITHOUT_POLICY, ERASED])
+def test_a_failed_set_up_does_not_withdraw_the_loss(bring_up, storage):
     _, events = bring_up(storage, error=SetupError("it failed"))
-    assert list_kinds(events) == [kind, SET_UP_AGAIN]
+    assert list_kinds(events) == ["warning", SET_UP_AGAIN]
 
 
 def test_behind_a_proxy_one_client_connects_directly_to_create_the_tables(bring_up):

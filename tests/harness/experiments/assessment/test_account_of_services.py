@@ -12,21 +12,17 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.experiments.assessment.caches import find_cache_setting
 from splitbrain.harness.report.assessment.headline import write_headline
-from splitbrain.harness.run.preparation.facts import Facts
-from splitbrain.harness.run.preparation.survey import NodeRow, ProjectReport, SystemReport
+from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from splitbrain.targets.nats import preflight as nats_preflight
 from splitbrain.targets.redis import Redis
-from splitbrain.targets.redis.preflight import has_default_persistence
-from splitbrain.targets.redis.reach import ServerFacts
 from tests.harness.experiments.assessment import imitated_assessment
 from tests.harness.experiments.assessment.imitated_assessment import COPY, LOSS, RUNNING, read_results
 
 project = imitated_assessment.project
 ONE_ROW = ["--nemesis", "assess,primary-kill"]
-ANONYMOUS = "0f" * 32
-DEFAULTS = Survey(has_default_persistence=True, data_folders={"n4": ("/data",)})
+NO_PERSISTENCE = 'save ""'
 
 
 def add_service(project, name, *argv, mounts=None, ports=(9000,), **facts):
@@ -51,11 +47,10 @@ def read_headline():
 
 @pytest.fixture
 def add_redis(project, monkeypatch):
-    def add(mounts=None, backings=None):
+    def add(cache=NO_PERSISTENCE, mounts=None):
         add_service(project, "queue", "redis-server", ports=(6379,), mounts=mounts)
-        project.disks = {"backings": {"queue": backings or {}}}
+        monkeypatch.setattr(Redis, "survey", lambda *_: Survey(cache=cache, data_folders={"n4": ("/data",)}))
 
-    monkeypatch.setattr(Redis, "survey", lambda *_: DEFAULTS)
     project.outcomes["redis", "primary-kill"] = LOSS
     return add
 
@@ -66,29 +61,12 @@ def core_nats(monkeypatch):
     monkeypatch.setattr(nats_preflight, "_inspect_server", AsyncMock(return_value={"server_id": "A"}))
 
 
-@pytest.mark.parametrize(
-    ("mounts", "backings", "is_cache"),
-    [
-        ({}, {}, True),
-        ({"/data": "sb-1-disk0"}, {"/data": "image-volume"}, True),
-        ({"/data": "sb-1-disk0"}, {"/data": "layer"}, True),
-        ({"/data": ANONYMOUS}, {}, True),
-        ({"/healthchecks": "sb-1_sb-bind0"}, {"/healthchecks": "bind-mount"}, True),
-        ({"/usr/local/etc/redis": "sb-1_conf"}, {"/usr/local/etc/redis": "named-volume"}, True),
-        ({"/data": "sb-1_data"}, {"/data": "named-volume"}, False),
-        ({"/data": "sb-1_sb-bind0"}, {"/data": "bind-mount"}, False),
-        ({"/data": "sb-1-disk0"}, {"/data": "anonymous-volume"}, False),
-        ({"/data": "sb-1_lent"}, {}, False),
-        ({"/var/lib/redis": "sb-1_sb-bind0"}, {"/var/lib/redis": "bind-mount"}, False),
-        ({"/redis": "sb-1_data"}, {"/redis": "named-volume"}, False),
-        ({"/root/redis": "sb-1_sb-bind0"}, {"/root/redis": "bind-mount"}, False),
-    ],
-)
-def test_a_redis_with_default_settings_is_a_cache_unless_it_has_a_mount(add_redis, mounts, backings, is_cache):
-    add_redis(mounts, backings)
-    assert main(["run", *COPY, *ONE_ROW]) == (0 if is_cache else 1)
+@pytest.mark.parametrize("mounts", [{}, {"/data": "shop_data"}])
+@pytest.mark.parametrize(("cache", "code"), [("", 1), (NO_PERSISTENCE, 0)])
+def test_only_its_settings_make_a_redis_a_cache(add_redis, cache, code, mounts):
+    add_redis(cache, mounts)
+    assert main(["run", *COPY, *ONE_ROW]) == code
     assert [row["lost"] for row in read_results()["assessment"]] == [0, 7]
-    assert ("jobs" in read_headline()) is not is_cache
 
 
 @pytest.mark.parametrize("words", [["--max-loss", "0s"], ["redis"], ["--service", "queue,etcd"]])
@@ -97,33 +75,22 @@ def test_the_user_can_make_its_losses_count(add_redis, words):
     assert main(["run", *words, *COPY, *ONE_ROW]) == 1
 
 
-@pytest.mark.parametrize(("neighbour", "code"), [("sleep", 1), ("memcached", 1), ("nats-server", 1), ("qdrant", 0)])
-def test_it_is_a_cache_only_beside_a_store(project, add_redis, core_nats, neighbour, code):
+@pytest.mark.parametrize(
+    ("neighbour", "data_folders", "is_cache"),
+    [("sleep", (), False), ("memcached", (), False), ("nats-server", (), False), ("dragonfly", (), False), ("qdrant", ("/data",), True)],
+)
+def test_it_is_a_cache_only_beside_a_store(project, add_redis, core_nats, neighbour, data_folders, is_cache):
     remove_etcd(project)
     add_redis()
-    add_service(project, "other", neighbour)
-    assert main(["run", *COPY, *ONE_ROW]) == code
+    add_service(project, "other", neighbour, data_folders=data_folders)
+    main(["run", *COPY, *ONE_ROW])
+    assert [row["valid"] for row in read_results()["assessment"]] == [is_cache]
 
 
-@pytest.mark.parametrize(
-    ("aof", "config", "is_default"),
-    [
-        ("0", {"save": "3600 1 300 100 60 10000"}, True),
-        ("0", {"save": "60 1"}, False),
-        ("0", {"save": ""}, False),
-        ("0", {"save": "900 1 300 10 60 10000"}, False),
-        ("0", {"save": "3600 1 300 100 60 10000", "appendfsync": "always"}, False),
-        ("0", None, False),
-        ("1", {"save": "3600 1 300 100 60 10000"}, False),
-    ],
-)
-def test_any_persistence_setting_shows_an_intent(aof, config, is_default):
-    assert has_default_persistence(ServerFacts("a", {"aof_enabled": aof, "redis_version": "7.0.15"}, config, [], [])) is is_default
-
-
-@pytest.mark.parametrize("save", ["", "900 1 300 10 60 10000"])
-def test_an_old_redis_has_other_defaults(save):
-    assert has_default_persistence(ServerFacts("a", {"aof_enabled": "0", "redis_version": "6.0.9"}, {"save": save}, [], []))
+@pytest.mark.parametrize(("other_setting", "is_cache"), [("", True), ("maxmemory-policy allkeys-lru", False)])
+def test_two_caches_do_not_excuse_each_other(other_setting, is_cache):
+    systems = [SystemReport("redis", "Redis", [], cache=setting) for setting in (NO_PERSISTENCE, other_setting)]
+    assert bool(find_cache_setting(systems[0], Plan(""), ProjectReport(systems, {}))) is is_cache
 
 
 @pytest.mark.parametrize("has_second_system", [False, True])
@@ -189,31 +156,3 @@ def test_a_nats_without_jetstream_alone_cannot_be_tested(project, core_nats, cap
     add_service(project, "bus", "nats-server")
     assert main(["run", *COPY, *ONE_ROW]) == 254
     assert "JetStream" in capsys.readouterr().err
-
-
-def list_caches(plan, *groups):
-    """Return the first node of each cache. Each group is a Redis. Only `db` has persistence settings, and `with_volume` a volume."""
-    rows = [[NodeRow(name, name, "", service=name) for name in group] for group in groups]
-    systems = [
-        SystemReport("redis", "Redis", nodes, has_default_persistence=group != ["db"]) for nodes, group in zip(rows, groups, strict=True)
-    ]
-    containers = {name: Container(name=name) for group in groups for name in group}
-    containers["with_volume"] = Container(name="with_volume", mount_sources={"/data": "shop_data"})
-    facts = Facts(plan, ProjectReport(systems, {}, containers=containers))
-    return [system.nodes[0].name for system in systems if find_cache_setting(system, plan, facts)]
-
-
-@pytest.mark.parametrize(
-    ("groups", "caches"),
-    [
-        ([["queue"], ["db"]], ["queue"]),
-        ([["queue"], ["sessions"]], []),
-        ([["queue", "with_volume"], ["db"]], []),
-    ],
-)
-def test_a_cache_needs_a_lasting_store_beside_it_and_no_volume_on_any_node(groups, caches):
-    assert list_caches(Plan("", compose="shop"), *groups) == caches
-
-
-def test_a_redis_whose_mounts_are_unknown_is_no_cache():
-    assert not list_caches(Plan("", namespace="shop"), ["queue"], ["db"])

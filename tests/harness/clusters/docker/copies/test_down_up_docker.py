@@ -37,7 +37,7 @@ def test_a_volume_at_the_wrong_path_is_found_and_its_fix_passes(tmp_path, monkey
     assert (repaired.returncode, read_row(tmp_path)["lost"]) == (0, 0)
 
 
-def test_a_throwaway_cluster_is_formed_again_by_its_command(tmp_path, monkeypatch):
+def test_a_cluster_without_volumes_is_formed_again_by_its_command(tmp_path, monkeypatch):
     use_compose("current", monkeypatch)
     server = {"image": prepare_image(), "command": REDIS}
     write_compose(tmp_path, {"one": server, "two": server})
@@ -45,5 +45,5 @@ def test_a_throwaway_cluster_is_formed_again_by_its_command(tmp_path, monkeypatc
     with assert_nothing_remains():
         done = run_splitbrain(tmp_path, "run", *ONLY_THE_ROW, "--set-up", form)
     row = read_row(tmp_path)
-    assert (done.returncode, row["lost"] > 0, row["two_primaries_remain"]) == (0, True, False)
-    assert "why a warning" in done.stdout
+    assert (done.returncode, row["lost"] > 0, row["two_primaries_remain"]) == (1, True, False)
+    assert 'accept."lost-write: recreate in' in done.stdout
