@@ -6,6 +6,7 @@ Relies on      the exit codes: 0 valid, 1 invalid, 2 unknown, 130 interrupted, 2
 
 from __future__ import annotations
 
+import codecs
 import contextlib
 import errno
 import gc
@@ -28,6 +29,7 @@ def entry() -> None:
     if sys.argv[1:2] in (["check"], ["explain"], ["convert"]):  # they start no other program, and make many objects but little garbage
         os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # numpy's threads would spin for a tenth of a second, and get no work
         gc.set_threshold(100_000, 50, 1000)
+    _escape_unencodable_output()
     command = sys.argv[1] if len(sys.argv) > 1 else ""
     must_clean_up = command in CLEANING_COMMANDS or command in SERIES_COMMANDS
     if must_clean_up or command in ("check", "explain", "--spawned-run"):
@@ -48,6 +50,21 @@ def entry() -> None:
         if code != 130:  # after Ctrl-C, the user expects everything to stop
             _start_background_compiler()
         os._exit(code)
+
+
+def _escape_unencodable_output() -> None:
+    """Print what the output's encoding lacks as an escape. JSON's kind, since `backslashreplace` would make `--json` invalid."""
+
+    def escape(error: UnicodeError) -> tuple[str, int]:
+        import json
+
+        assert isinstance(error, UnicodeEncodeError), "output is only encoded"
+        return json.dumps(error.object[error.start : error.end])[1:-1], error.end
+
+    codecs.register_error("json-escape", escape)
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper):
+            stream.reconfigure(errors="json-escape")
 
 
 def _start_background_compiler() -> None:
