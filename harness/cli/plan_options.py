@@ -46,6 +46,8 @@ def plan_from_options(options: Mapping[str, Any], explicit: set[str]) -> Plan:
     if "nemesis" in to_apply and plan.failure:  # the limits of an assessment's row suit no other faults
         plan.failure, plan.round_limit = "", defaults.ROUND_LIMIT
         plan.time_limit = plan.time_limit if "time_limit" in explicit else defaults.TIME_LIMIT
+    if plan.nemesis == [defaults.NO_FAULTS] and not plan.urls:  # for those, an empty list means their default schedule
+        plan.nemesis = []
     separate_exclusions(plan)
     if "time_limit" in explicit:
         plan.round_limit = 0.0

@@ -13,6 +13,7 @@ OP_TIMEOUT = 2.0
 HEALTHY = 5.0
 TIME_LIMIT = 30.0
 ROUND_LIMIT = 300.0
+NO_FAULTS = "none"  # as the value of --nemesis
 NEMESIS_NAMES = ("default", "all")  # the values of --nemesis that mean the default faults
 ASSESS = "assess"  # the value of --nemesis that means an assessment
 INTERVAL = 10.0

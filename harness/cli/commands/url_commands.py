@@ -20,6 +20,7 @@ from splitbrain.harness.clusters.url.session import (
     run_preflight,
 )
 from splitbrain.harness.clusters.url.site import UrlSite
+from splitbrain.harness.core import defaults
 from splitbrain.harness.core.durations import name_limit_option
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import SetupError, UsageError, is_denied
@@ -73,7 +74,7 @@ def complete_url_plan(plan: Plan, explicit: Collection[str], from_file: bool) ->
         raise UsageError(f"--{unfit[0]} does not apply to a URL, whose servers are already running", way_out="leave it out")
     target = load_url_target(plan)
     plan.cluster, plan.nodes = URL_CLUSTER, len(target.servers)
-    if plan.nemesis == ["none"]:
+    if plan.nemesis == [defaults.NO_FAULTS]:
         plan.nemesis = []
     elif plan.nemesis in (["default"], ["all"]) or not (plan.nemesis or plan.schedule or from_file):
         plan.nemesis, plan.schedule = [], plan.schedule or DEFAULT_SCHEDULE

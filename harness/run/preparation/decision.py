@@ -92,7 +92,9 @@ def _find_risk(facts: Facts, system: SystemReport | None) -> str:
 
 
 def _choose_nemesis(request: Request, facts: Facts, given: Plan) -> list[str]:
-    if given.nemesis or given.schedule or not request.leaves_open("nemesis"):  # --nemesis "" asks for no faults
+    if "nemesis" in request.explicit and not request.plan.nemesis:  # --nemesis none
+        return []
+    if given.nemesis or given.schedule or not request.leaves_open("nemesis"):
         return given.nemesis
     return ["default"] if implies_default_faults(given.target, facts) else []
 

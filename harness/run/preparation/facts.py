@@ -81,8 +81,9 @@ def open_system(request: Request, inspect: Callable[[Plan], ProjectReport] | Non
 
 
 def implies_default_faults(target: str, facts: Facts) -> bool:
-    """A system file or an application gets the default faults, as a detected system does. Another named target gets none."""
-    return not target or has_toml_suffix(target) or facts.database is not None
+    """A system file, an application and a client program on a copy get them, as a detected system does. Other named targets get none."""
+    is_program_on_copy = target == "program" and bool(facts.located.compose_files)
+    return not target or has_toml_suffix(target) or facts.database is not None or is_program_on_copy
 
 
 def _gather_evidence(request: Request, facts: Facts) -> RestartEvidence:

@@ -75,6 +75,7 @@ def with_cache(project, monkeypatch):
         ([*COPY, "--time-limit", "30"], ["default"]),
         ([*COPY, "--schedule", "kill-all"], [""]),
         (["etcd", *COPY], [""]),
+        ([*COPY, "--nemesis", "none"], [""]),
         (["stored.toml"], ["default"]),
     ],
 )
@@ -450,15 +451,19 @@ def test_only_a_database_makes_its_neighbour_a_cache(project, with_cache, monkey
     assert main(["run", *COPY]) == code
 
 
-def test_the_nodes_of_a_client_program_are_those_with_its_port(project, monkeypatch):
+@pytest.mark.parametrize(
+    ("words", "faults"),
+    [(COPY, ["stop", "kill", "clients", "power"]), ([*COPY, *ALONE], ["stop", "kill", "clients", "power"]), (RUNNING, [])],
+)
+def test_a_client_program_gets_rows_on_the_nodes_with_its_port(project, monkeypatch, words, faults):
     for node in NODES[1:]:
         project.seen[node] = Container(name=f"shop_{node}", processes=(("gunicorn",),), ports=(80,))
     client = type("Client", (Etcd({}).client_class(),), {"status_requests": ()})
     monkeypatch.setattr(Program, "client_class", lambda self: client)
     monkeypatch.setattr(facts, "survey_database", lambda plan: None)
     Path("client").touch(0o755)
-    assert main(["run", "--client", "client", "-o", "port=2379", "--workload", "set", *COPY, *ALONE]) == 0
-    assert [setup.design_failure().faults for setup in project.setups] == [["stop"], ["kill"], ["clients"], ["power"]]
+    assert main(["run", "--client", "client", "-o", "port=2379", "--workload", "set", *words]) == 0
+    assert [fault for setup in project.setups if setup.plan.failure for fault in setup.design_failure().faults] == faults
 
 
 def test_a_broken_neighbour_ends_the_run_on_a_running_project(project):

@@ -115,7 +115,7 @@ def count_keys(port):
 @pytest.mark.smoke
 def test_program_is_led_to_the_copy(original, tmp_path):
     file, _, port = original
-    done = run_splitbrain(tmp_path, "run", "--compose", file, *PROGRAM)
+    done = run_splitbrain(tmp_path, "run", "--compose", file, *PROGRAM, "--nemesis", "none")
     assert count_keys(port) == 0
     assert done.returncode == 0
 
@@ -129,7 +129,7 @@ def test_target_that_cannot_be_confined_is_refused(original, tmp_path):
 
 
 def test_running_project_may_be_reached_at_its_published_port(original, tmp_path):
-    assert run_splitbrain(tmp_path, "run", "--compose", original[1], *PROGRAM).returncode == 0
+    assert run_splitbrain(tmp_path, "run", "--compose", original[1], *PROGRAM, "--nemesis", "none").returncode == 0
 
 
 @pytest.mark.parametrize("strays", ["all", "one"])
