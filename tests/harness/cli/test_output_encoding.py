@@ -11,9 +11,9 @@ ROWS = ["0,invoke,write,Köln😀", "0,ok,write,Köln😀", "0,invoke,write,Graz
 def test_a_character_that_the_output_lacks_is_escaped(tmp_path):
     path = tmp_path / "history.csv"
     path.write_text("\n".join(["process,type,f,value", *ROWS, ""]), "utf-8")
-    command = [sys.executable, "-P", "-m", "splitbrain", "check", path, "--json"]
+    command = [sys.executable, "-P", "-m", "splitbrain", "check", path]
 
     done = subprocess.run(command, env=os.environ | {"PYTHONIOENCODING": "ascii"}, capture_output=True, timeout=60)
 
     assert done.returncode == 1
-    assert "Köln😀" in json.loads(done.stdout.decode("ascii"))["example"]
+    assert json.dumps("Köln😀").strip('"') in done.stdout.decode("ascii")
