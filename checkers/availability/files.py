@@ -57,7 +57,7 @@ class _FileRequests(Requests):
     """Requests whose errors are in another tool's words."""
 
     def _mark_answers(self, failed: Ints) -> Mask:
-        return np.array([self._is_answer(*pair) for pair in zip(failed.tolist(), self._list_errors(failed), strict=True)], np.bool_)
+        return np.array([self._is_answer(*pair) for pair in zip(failed.tolist(), self.list_errors(failed), strict=True)], np.bool_)
 
     def _is_answer(self, request: int, error: str | None) -> bool:
         if self.names[self.f[request]] in UNCONDITIONAL_WRITES:

@@ -61,12 +61,23 @@ class Findings:
 
     def describe(self, outage: Measured) -> str:
         """Say which ops show an outage."""
-        since = "the start of the load" if outage.before is None else self._locate(outage.before)
         until = f"{outage.gap.end / SECOND:.1f} s" if outage.after is None else self._locate(outage.after)
-        text = f"none succeeded between {since} and {until}"
-        if error := self._requests.find_commonest_error(outage.unserved):
-            text += f"; {format_count(len(outage.unserved), 'attempt')} failed, most often with: {_shorten_error(error)}"
-        return text
+        failed = f"{format_count(len(outage.unserved), 'attempt')} failed"
+        error = self._requests.find_commonest_error(outage.unserved)
+        cause = f", most often with: {_shorten_error(error)}" if error else ""
+        if successes := self._count_successes(outage):
+            since = f"{outage.gap.start / SECOND:.1f} s" if outage.before is None else self._locate(outage.before)
+            others = format_count(successes, f"other {outage.kind.removesuffix('s')}")
+            return f"between {since} and {until}, {others} succeeded, but {failed}{cause}"
+        since = "the start of the load" if outage.before is None else self._locate(outage.before)
+        return f"none succeeded between {since} and {until}" + (f"; {failed}{cause}" if error else "")
+
+    def _count_successes(self, outage: Measured) -> int:
+        """Return how many requests of an outage's kind were served during it: those on other keys, or of other operations."""
+        requests = self._requests
+        asked = requests.select_pending(outage.gap)
+        is_alike = requests.is_remote[asked] & (requests.is_read[asked] == (outage.kind == "reads"))
+        return int((is_alike & requests.is_served[asked] & (requests.end[asked] < outage.gap.end)).sum())
 
     def _locate(self, request: int) -> str:
         return f"{self._requests.end[request] / SECOND:.1f} s (#{self._requests.done[request]})"

@@ -9,7 +9,7 @@ yet: perhaps nobody asked, or only the clients of a replica or of a dead node di
   of the other kind. A log's client that fails to connect before its first send or poll counts for both kinds.
 - The harness was running, and had neither disconnected its clients nor held their writes.
 
-A gap between slow answers is no outage either: see `is_only_slow`.
+A gap between slow answers is no outage either: see `is_only_slow`. A few refusals that the healthy system gave too count as answers.
 
 Example: n1 serves a write at 1.0 s. Its next write, at 1.1 s, and all others fail, the last one on n2 at 4.8 s. n2 serves a write at
 5.0 s. Writes were down for 3.9 s. That may be 0.1 s too little, and 0.2 s too much.
@@ -28,6 +28,7 @@ import numpy as np
 from splitbrain.checkers.availability.requests import Ints, Requests
 from splitbrain.checkers.availability.silences import confirm_silences
 from splitbrain.checkers.availability.spans import SECOND, Span, intersect_spans, join_spans, measure_within, subtract_spans
+from splitbrain.checkers.availability.usual_refusals import UsualRefusals
 
 MIN_OUTAGE_NS = SECOND // 4
 USUAL_LATENCIES = 3  # an outage must also be this many times as long as a usual request, which matters for slow clients
@@ -127,6 +128,12 @@ class Service:
         healthy = self.served[: np.searchsorted(self.served_at, self.observation.first_fault)]
         return int(np.median(self.requests.end[healthy] - self.requests.start[healthy])) if len(healthy) else 0
 
+    @cached_property
+    def usual_refusals(self) -> UsualRefusals:
+        """How the system refused these requests before the first fault."""
+        healthy = self.members[self.requests.end[self.members] < self.observation.first_fault]
+        return UsualRefusals(self.requests, healthy, self.resolution)
+
     def select_pending(self, span: Span) -> Ints:
         """Return the members that were pending at some time within the span."""
         first = np.searchsorted(self._latest_ends, span.start, side="right")
@@ -190,6 +197,7 @@ class Service:
         requests = self.requests
         asked = self.select_pending(span)
         unanswered = requests.drop_answered(asked)
+        unanswered = np.setdiff1d(unanswered, self.usual_refusals.select_coincidences(unanswered[~requests.is_served[unanswered]]))
         answers = np.setdiff1d(asked, unanswered)
         refused = unanswered[~requests.is_served[unanswered] & ~np.isin(requests.f[unanswered], requests.f[answers])]
         answered_at = requests.end[answers]

@@ -22,9 +22,9 @@ import numpy as np
 from splitbrain.checkers.availability.outages import MAX_PAUSE_NS, Measured, Service
 from splitbrain.checkers.availability.requests import Ints, KeyUses, Requests
 from splitbrain.checkers.availability.spans import SECOND, Span
+from splitbrain.checkers.availability.usual_refusals import MAX_CHANCE
 
 MIN_STREAK = 3
-MAX_CHANCE = 1e-6
 MAX_SILENCE_NS = 5 * SECOND  # after this long without a request, nothing is known about a key
 
 

@@ -60,6 +60,7 @@ def _list_refused_operations(service: Service) -> Iterator[tuple[str, Measured]]
         later = later[(later > last_success) & (requests.f[later] == f) & (requests.is_read[later] == requests.is_read[last_success])]
         attempts = later[service.is_member[later]]
         refused = requests.drop_answered(attempts)
+        refused = np.setdiff1d(refused, service.usual_refusals.select_coincidences(refused))
         if len(refused) < len(attempts):  # an answer shows that the system served this operation until then
             refused = refused[refused > np.setdiff1d(attempts, refused)[-1]]
         # So does a final read, unless it went around the entry point that refused the load.

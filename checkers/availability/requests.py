@@ -79,7 +79,7 @@ class Requests:
         """Return the local operations within the span whose client could not connect. It neither writes nor reads until one succeeds."""
         pending = self.select_pending(span)
         failed = pending[self._has_failed[pending] & ~self.is_remote[pending]]
-        unconnected: Ints = failed[np.array([str(error).startswith("no-client") for error in self._list_errors(failed)], np.bool_)]
+        unconnected: Ints = failed[np.array([str(error).startswith("no-client") for error in self.list_errors(failed)], np.bool_)]
         return unconnected
 
     def drop_answered(self, requests: Ints) -> Ints:
@@ -90,11 +90,11 @@ class Requests:
     def select_not_leader(self, requests: Ints) -> Ints:
         """Return those of the requests that a node refused because it was a follower."""
         failed = requests[self._has_failed[requests]]
-        refused: Ints = failed[np.array(list(map(is_not_leader, self._list_errors(failed))), np.bool_)]
+        refused: Ints = failed[np.array(list(map(is_not_leader, self.list_errors(failed))), np.bool_)]
         return refused
 
     def _mark_answers(self, failed: Ints) -> Mask:
-        errors = self._list_errors(failed)
+        errors = self.list_errors(failed)
         answers = {error for error in set(errors) if is_answer(error)}
         return np.array([error in answers for error in errors], np.bool_)
 
@@ -102,7 +102,7 @@ class Requests:
         """Return the commonest error of these requests, or "" if none has one."""
         completed = requests[~self.is_served[requests] & (self.done[requests] >= 0)]
         sample = completed[:: 1 + len(completed) // MAX_SAMPLED_ERRORS]
-        counts = Counter(error for error in self._list_errors(sample) if error)
+        counts = Counter(error for error in self.list_errors(sample) if error)
         return counts.most_common(1)[0][0] if counts else ""
 
     def list_key_uses(self) -> KeyUses:
@@ -159,7 +159,7 @@ class Requests:
         is_read_only[writers] = False
         return is_read_only
 
-    def _list_errors(self, requests: Ints) -> list[str | None]:
+    def list_errors(self, requests: Ints) -> list[str | None]:
         """Return the errors of these completed requests, without decoding the whole ops of a large history."""
         positions, table = self.done[requests], self._history.table
         if table is None:

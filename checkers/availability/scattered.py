@@ -1,21 +1,31 @@
 """Finds what may be an outage of one shard in a workload that writes each key only once.
 
-No key fails twice there. All that shows is that nodes refuse some requests between others that they serve. That is what a dead shard looks
-like, but also what lost packets or a proxy with a dead backend look like. So such an outage may be too long by its whole length: it is
-reported, and can make a verdict unknown, but never invalid.
+No key fails twice there. All that shows is that nodes refuse some requests between others that they serve, and clearly more often than
+before the first fault. That is what a dead shard looks like, but also what lost packets or a proxy with a dead backend look like. So such
+an outage may be too long by its whole length: it is reported, and can make a verdict unknown, but never invalid.
+
+Refusals with an error that the healthy system gave too are counted apart from the others, so that frequent "busy" answers hide no shard.
 """
 
 from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterator
 
 import numpy as np
 
 from splitbrain.checkers.availability.outages import MAX_PAUSE_NS, Measured, Service
 from splitbrain.checkers.availability.requests import Ints, KeyUses
-from splitbrain.checkers.availability.spans import Span
+from splitbrain.checkers.availability.spans import join_spans
+from splitbrain.checkers.availability.usual_refusals import MIN_OCCURRENCES, list_error_kinds
 
 MIN_FAILURES = 10
 MAX_SILENCE_NS = 2 * MAX_PAUSE_NS
 SAMPLED_USES = 1000
+# By how many standard deviations a measured share may be off. The worst of many series is further off than the one healthy phase.
+HEALTHY_DEVIATIONS, SERIES_DEVIATIONS = 2.0, 3.0
+MAX_SETBACK = 4  # a series is over once it has had this many refusals fewer than a raised share would give
 
 
 def find_scattered_outages(service: Service, uses: KeyUses) -> list[Measured]:
@@ -24,13 +34,11 @@ def find_scattered_outages(service: Service, uses: KeyUses) -> list[Measured]:
     if not len(sampled) or len(set(sampled.tolist())) < len(sampled):
         return []
     requests = service.requests
-    refused = np.intersect1d(_list_refusals_between_successes(service), uses.request)
-    silences = requests.start[refused[1:]] - requests.end[refused[:-1]]
+    excessive = np.intersect1d(_list_excessive_refusals(service), uses.request)
+    asked = zip(requests.start[excessive].tolist(), requests.end[excessive].tolist(), strict=True)
     outages = []
-    for series in np.split(refused, np.flatnonzero(silences > MAX_SILENCE_NS) + 1):
-        if len(series) < MIN_FAILURES:
-            continue
-        gap = Span(int(requests.start[series[0]]), int(requests.end[series].max()))
+    for gap in join_spans(asked, MAX_SILENCE_NS):
+        series = excessive[(requests.start[excessive] >= gap.start) & (requests.start[excessive] <= gap.end)]
         outage = service.measure(gap, gap.start, series, None, None)
         if outage.length > MAX_SILENCE_NS:  # anything shorter may be one node's election
             keys = uses.key[np.searchsorted(uses.request, series)]
@@ -38,10 +46,63 @@ def find_scattered_outages(service: Service, uses: KeyUses) -> list[Measured]:
     return outages
 
 
+def _list_excessive_refusals(service: Service) -> Ints:
+    """Return the refusals of the times in which serving nodes refused a clearly larger share of their requests than when healthy."""
+    requests = service.requests
+    refusals = _list_refusals_between_successes(service)
+    trials = np.union1d(service.served, refusals)
+    healthy_count = int((requests.end[trials] < service.observation.first_fault).sum())
+    is_healthy = requests.end[refusals] < service.observation.first_fault
+    errors = list_error_kinds(requests, refusals)
+    healthy_errors = Counter(error for error, is_early in zip(errors, is_healthy, strict=True) if is_early)
+    # The errors that the healthy system gave only once show how often it gives one that it has not given before.
+    is_usual = np.array([healthy_errors[error] >= MIN_OCCURRENCES for error in errors], np.bool_)
+    found = [refusals[:0]]
+    for is_counted in (is_usual, ~is_usual):
+        _, usual_share = _bound_share(int((is_counted & is_healthy).sum()), healthy_count, HEALTHY_DEVIATIONS)
+        found += _find_raised_series(service, refusals[is_counted & ~is_healthy], trials, usual_share)
+    return np.concatenate(found)
+
+
+def _bound_share(count: int, total: int, deviations: float) -> tuple[float, float]:
+    """Return the least and the greatest probability that fit `count` of `total`: Wilson's interval. Without a sample, both are 0."""
+    if not total:
+        return 0.0, 0.0
+    middle = count + deviations**2 / 2
+    radius = deviations * math.sqrt(count * (total - count) / total + deviations**2 / 4)
+    return (middle - radius) / (total + deviations**2), (middle + radius) / (total + deviations**2)
+
+
+def _find_raised_series(service: Service, refusals: Ints, trials: Ints, usual_share: float) -> Iterator[Ints]:
+    """Yield each series of the refusals whose share of the `trials` at that time is certainly above the usual one."""
+    requests = service.requests
+    silences = requests.start[refusals[1:]] - requests.end[refusals[:-1]]
+    for unbroken in np.split(refusals, np.flatnonzero(silences > MAX_SILENCE_NS) + 1):
+        positions = np.searchsorted(trials, unbroken)
+        for first, last in _find_dense_parts(positions.tolist(), usual_share):
+            count, total = last - first + 1, int(positions[last] - positions[first]) + 1
+            if count >= MIN_FAILURES and _bound_share(count, total, SERIES_DEVIATIONS)[0] > usual_share:
+                yield unbroken[first : last + 1]
+
+
+def _find_dense_parts(positions: list[int], share: float) -> Iterator[tuple[int, int]]:
+    """Yield the first and the last index of each part of the positions whose surplus over this share is greatest."""
+    first = 0
+    while first < len(positions):
+        last, greatest = first, 0.0
+        for index in range(first + 1, len(positions)):
+            surplus = (index - first) - share * (positions[index] - positions[first])
+            if surplus < max(0.0, greatest - MAX_SETBACK):
+                break
+            if surplus > greatest:
+                last, greatest = index, surplus
+        yield first, last
+        first = last + 1
+
+
 def _list_refusals_between_successes(service: Service) -> Ints:
     requests = service.requests
-    pending = service.select_pending(Span(service.observation.first_fault, service.observation.load_end))
-    unserved = pending[~requests.is_served[pending]]
+    unserved = service.members[~requests.is_served[service.members]]
     found = [unserved[:0]]
     for node in set(requests.node[unserved].tolist()):
         own = unserved[requests.node[unserved] == node]
@@ -50,4 +111,4 @@ def _list_refusals_between_successes(service: Service) -> Ints:
         follows_success = np.searchsorted(served_at, start - MAX_PAUSE_NS) < np.searchsorted(served_at, start, side="right")
         precedes_success = np.searchsorted(served_at, start, side="right") < np.searchsorted(served_at, end + MAX_PAUSE_NS)
         found.append(own[follows_success & precedes_success])
-    return requests.drop_answered(np.concatenate(found))
+    return requests.drop_answered(np.sort(np.concatenate(found)))

@@ -12,8 +12,13 @@ from splitbrain.harness.store.plan import Plan, write_plan
 
 TICK = 10_000_000
 NODES = ["n1", "n2", "n3"]
-REFUSE, HANG, ANSWER_NO, LOSE = "refuse", "hang", "answer no", "lose"
-OUTCOMES = {REFUSE: ("fail", "Definite: no leader"), HANG: ("info", "timeout"), ANSWER_NO: ("fail", "the old value differed")}
+REFUSE, BUSY, HANG, ANSWER_NO, LOSE = "refuse", "busy", "hang", "answer no", "lose"
+OUTCOMES = {
+    REFUSE: ("fail", "Definite: no leader"),
+    BUSY: ("fail", "Definite: busy"),
+    HANG: ("info", "timeout"),
+    ANSWER_NO: ("fail", "the old value differed"),
+}
 
 
 def to_ns(seconds):
