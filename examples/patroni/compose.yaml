@@ -9,7 +9,6 @@ x-patroni: &patroni
   <<: *service
   user: postgres
   command: [patroni, /config/patroni.yml]
-  volumes: ["./config:/config:ro", /var/lib/postgresql]
   depends_on: [etcd]
   healthcheck:
     test: [CMD, pg_isready, --host, localhost]
@@ -26,6 +25,7 @@ x-environment: &environment
 services:
   pg1:
     <<: *patroni
+    volumes: ["./config:/config:ro", "pg1:/var/lib/postgresql"]
     environment:
       <<: *environment
       PATRONI_NAME: pg1
@@ -34,6 +34,7 @@ services:
 
   pg2:
     <<: *patroni
+    volumes: ["./config:/config:ro", "pg2:/var/lib/postgresql"]
     environment:
       <<: *environment
       PATRONI_NAME: pg2
@@ -42,6 +43,7 @@ services:
 
   pg3:
     <<: *patroni
+    volumes: ["./config:/config:ro", "pg3:/var/lib/postgresql"]
     environment:
       <<: *environment
       PATRONI_NAME: pg3
@@ -51,7 +53,7 @@ services:
   etcd:
     <<: *service
     command: etcd --data-dir /var/lib/etcd/data --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://etcd:2379
-    volumes: [/var/lib/etcd]
+    volumes: ["etcd:/var/lib/etcd"]
     healthcheck:
       test: [CMD, etcdctl, endpoint, health]
       interval: 10s
@@ -74,3 +76,9 @@ services:
       test: [CMD, pg_isready, --host, localhost, --port, "6432"]
       interval: 10s
       start_period: 60s
+
+volumes:
+  pg1: {}
+  pg2: {}
+  pg3: {}
+  etcd: {}
