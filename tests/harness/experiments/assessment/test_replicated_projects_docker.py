@@ -49,8 +49,9 @@ def test_etcd(tmp_path):
     services = {}
     for name in names:
         own = [f"--name={name}", f"--advertise-client-urls=http://{name}:2379", f"--initial-advertise-peer-urls=http://{name}:2380"]
-        services[name] = {"image": image, "command": [*shared, *own], "volumes": ["/data"]}
-    rows = assess(tmp_path, write_compose(tmp_path, services), lacks=["primary-crash", "replica-absence", "coordinator-down"])
+        services[name] = {"image": image, "command": [*shared, *own], "volumes": [f"{name}:/data"]}
+    file = write_compose(tmp_path, services, volumes={name: {} for name in names})
+    rows = assess(tmp_path, file, lacks=["primary-crash", "replica-absence", "coordinator-down"])
     assert all(rows[name]["new_primary"] for name in ("primary-kill", "primary-isolation", "primary-freeze"))
     assert rows["primary-isolation"]["stale_reads"] == 0
 
