@@ -5,7 +5,7 @@ Breaks        formats that the other version cannot read, protocols between diff
 Kinds         rolling (node by node, the next when the last one serves) or all at once; `version` names the new one ("": the next newer); an
               older one is a downgrade, which not every system supports. On a copy, `image` names the new image instead.
 Mechanism     SIGTERM; then the other version's program is started or, with Docker, a container of its image with the same volume and
-              address.
+              address. A copy keeps only what `docker compose up` would: not the files of the container's own file system.
 Proof         each node serves again and, if it can report its version, reports the requested one. Exercised: it had been running.
 Undone by     nothing: the run continues in that version. Another line may change it back.
 Cannot reach  a running project's containers; versions that were not prepared before the run; targets that declare one version.

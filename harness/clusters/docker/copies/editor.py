@@ -70,14 +70,12 @@ class CopyEditor:
         async with self.replacing, self._roster.lock:
             began = self._replaced_at[node] = time.monotonic()
             addresses = self._containers.snapshots[node].came_from
-            has_same_mounts = await self._call("recreating", self._copy.recreate, node, replacement)
+            await self._call("recreating", self._copy.recreate, node, replacement)
             await asyncio.to_thread(self._containers.keep_addresses, self._get_node(node), addresses)
             if replacement.emptied is not None:
                 change, phrase = Change.EMPTIED, f"was replaced by an empty node ({', '.join(replacement.emptied) or 'it has no volume'})"
-            elif has_same_mounts or node in self._cluster.apart:
+            else:  # whatever data it has lost, the original would lose too
                 change, phrase = Change.UPGRADED, f"got the image {replacement.image}"
-            else:
-                change, phrase = Change.EMPTIED, f"got the image {replacement.image}, perhaps without the old container's data"
             await self._roster.announce(self._get_node(node), change, basis, began, phrase)
 
     async def add(self, like: str, data: Sequence[str], basis: Basis) -> str:

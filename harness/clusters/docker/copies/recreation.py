@@ -13,7 +13,7 @@ from typing import Any
 
 from splitbrain.harness.clusters.docker.anonymous_volumes import ANONYMOUS_NAME, claim_volumes
 from splitbrain.harness.clusters.docker.attach import NUMBER, PROJECT, SERVICE
-from splitbrain.harness.clusters.docker.copies.image_files import AddedVolume, renew_image_files
+from splitbrain.harness.clusters.docker.copies.program import Compose
 from splitbrain.harness.clusters.docker.copies.successors import Json, Successor
 from splitbrain.harness.clusters.docker.created import LAUNCHER, make_tar
 from splitbrain.harness.clusters.docker.engine import RUN, Engine, run_labels
@@ -22,6 +22,7 @@ from splitbrain.harness.clusters.docker.roster import list_data_mounts
 from splitbrain.harness.core.errors import SetupError, Unsupported
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.node_changes import Replacement
+from splitbrain.harness.core.protocols.recreation import Backing
 
 DATA_PATH = re.compile(r"data|\bdb\b|wal|stor|^/var/lib/|^/bitnami", re.IGNORECASE)
 INLINE_FOLDERS = {"configs": "/", "secrets": "/run/secrets"}
@@ -70,13 +71,15 @@ class CopyContainers:
                 return False
         return True
 
-    def recreate(self, name: str, replacement: Replacement) -> bool:
-        """Put a new container in the place of a stopped one. Return whether it has the same mounts for data, and some."""
+    def recreate(self, name: str, replacement: Replacement) -> None:
+        """Put a new container in the place of a stopped one. With another image, it gets only the data that `up` would hand on."""
         old = self._inspect_and_claim(name)
         if old["State"]["Running"]:
             raise Unsupported("it was started again before it could be replaced")
         successor = Successor.derive(old)
+        emptied = set(replacement.emptied or ())
         if replacement.image:
+            emptied |= self._list_dropped_volumes(old, replacement.image)
             successor.change_image(replacement.image, self._api.inspect_image(old["Image"]).get("Config") or {}, self._read_service(old))
         if replacement.launch is not None:
             successor.change_launch(replacement.launch)
@@ -84,17 +87,14 @@ class CopyContainers:
             successor.start_through(LAUNCHER, replacement.keeps_restart_policy)
             if self._engine.image_id(old["Config"]["Image"]) == old["Image"]:  # fixes depend on the image's name
                 successor.config["Image"] = old["Config"]["Image"]
-        if replacement.emptied:  # first, because Docker fills an empty volume with the image's files when it creates a container
-            self._empty_volumes([mount["Name"] for mount in old["Mounts"] if mount["Destination"] in replacement.emptied])
-        new = self._create(f"{name}-next", successor, old)  # if this fails, the old one can start again
-        if replacement.image:
-            self._renew_added_volumes(old, replacement.image)
+        inline_files = self._pack_inline_files(old)  # they may lie in a volume that is emptied
+        if emptied:  # first, because Docker fills an empty volume with the image's files when it creates a container
+            self._empty_volumes([mount["Name"] for mount in old["Mounts"] if mount["Destination"] in emptied])
+        new = self._create(f"{name}-next", successor, inline_files)  # if this fails, the old one can start again
         if replacement.launcher:
             self._api.put_archive(new, "/", make_tar({LAUNCHER: replacement.launcher}, 0o755))
         remove_container(self._engine, old["Id"], volumes=False)
         self._api.rename(new, name)
-        before, now = self._list_data_paths(old), self._list_data_paths(self._api.inspect_container(new))
-        return bool(before) and before == now
 
     def _get_added_volumes(self, inspection: Json) -> dict[str, list[str]]:
         """Return mount point -> data folders, for the container's volumes that the original lacks."""
@@ -103,12 +103,17 @@ class CopyContainers:
     def _list_data_paths(self, inspection: Json) -> set[str]:
         return {mount["Destination"] for mount in list_data_mounts(inspection)} | self._get_added_volumes(inspection).keys()
 
-    def _renew_added_volumes(self, old: Json, image: str) -> None:
-        added, labels = self._get_added_volumes(old), run_labels(self._copy.id, self._owner_pid, "once")
-        for mount in old["Mounts"]:
-            if (point := mount["Destination"]) in added and mount["Type"] == "volume":
-                volume = AddedVolume(mount["Name"], point, added[point], self._list_inline_files(old))
-                renew_image_files(self._engine, volume, old["Image"], image, labels)
+    def _list_dropped_volumes(self, old: Json, image: str) -> set[str]:
+        """Return the mount points whose files the original would lose if `up` gave it this image."""
+        dropped = set(self._get_added_volumes(old))  # they stand for the container's own file system
+        if self._read_service(old).get("volumes_from"):
+            return dropped
+        backings = self._copy.disks.get("backings", {}).get(old["Config"]["Labels"][SERVICE], {})
+        declared = map(posixpath.normpath, (self._api.inspect_image(image).get("Config") or {}).get("Volumes") or ())
+        undeclared = {point for point, backing in backings.items() if backing == Backing.IMAGE_VOLUME}.difference(declared)
+        if undeclared and not Compose().is_legacy:  # Compose 1 also hands on a VOLUME that the new image lacks
+            dropped |= undeclared
+        return dropped
 
     def add_replica(self, like: str, data: Sequence[str], used_names: Collection[str]) -> str:
         """Start one more container of a service, and return its name."""
@@ -124,7 +129,7 @@ class CopyContainers:
         while (name := separator.join([self._copy.project, service, str(number)])) in used_names:
             number += 1
         successor.make_replica(number, data)
-        self._api.start(self._create(name, successor, original))
+        self._api.start(self._create(name, successor, self._pack_inline_files(original)))
         return name
 
     def remove(self, name: str) -> None:
@@ -151,7 +156,7 @@ class CopyContainers:
         if result.code:
             raise SetupError(f"its data could not be removed: {result.err.strip()}")
 
-    def _create(self, name: str, successor: Successor, original: Json) -> str:
+    def _create(self, name: str, successor: Successor, inline_files: Sequence[bytes]) -> str:
         """Create a container, and return its id."""
         others = dict(successor.endpoints)  # older Engines take only one network with the request
         mode = successor.config["HostConfig"]["NetworkMode"]
@@ -161,8 +166,8 @@ class CopyContainers:
         try:
             for network, endpoint in others.items():
                 self._connect(container, network, endpoint)
-            for path in self._list_inline_files(original):
-                self._copy_file(original["Id"], container, path)
+            for archive in inline_files:
+                self._api.put_archive(container, "/", archive)
         except BaseException:
             remove_container(self._engine, container)
             raise
@@ -180,21 +185,21 @@ class CopyContainers:
             driver_opt=endpoint["DriverOpts"],
         )
 
-    def _list_inline_files(self, original: Json) -> list[str]:
-        """Return the paths of the configs and secrets that have no file. Compose writes them into a container, instead of mounting them."""
+    def _pack_inline_files(self, original: Json) -> list[bytes]:
+        """Return archives of the configs and secrets that have no file. Compose writes them into a container, instead of mounting them."""
         model, service = self._read_model(), self._read_service(original)
         paths = []
         for section, folder in INLINE_FOLDERS.items():
             for use in service.get(section, ()):
                 if "file" not in model[section][use["source"]]:
                     paths.append(posixpath.join(folder, use.get("target") or use["source"]))
-        return paths
+        return [self._pack_file(original["Id"], path) for path in paths]
 
-    def _copy_file(self, source: str, destination: str, path: str) -> None:
-        chunks, _ = self._api.get_archive(source, path)
+    def _pack_file(self, container: str, path: str) -> bytes:
+        chunks, _ = self._api.get_archive(container, path)
         archive = BytesIO()
         with tarfile.open(fileobj=BytesIO(b"".join(chunks))) as read, tarfile.open(fileobj=archive, mode="w") as written:
             member = read.getmembers()[0]
             member.name = path.lstrip("/")  # so that missing folders are created
             written.addfile(member, read.extractfile(member))
-        self._api.put_archive(destination, "/", archive.getvalue())
+        return archive.getvalue()

@@ -113,15 +113,24 @@ def test_a_power_cut_of_an_unused_disk_does_not_count_but_its_loss_does(tmp_path
     assert results["fixes"]
 
 
-@pytest.mark.parametrize(("first_step", "is_valid"), [("rm -rf /app/data/*", False), ("test ! -e /app/v1 -a -e /app/v2", True)])
-def test_an_upgrade_runs_the_new_program_on_the_old_data(api, removal, first_step, is_valid, tmp_path):
+@pytest.mark.parametrize(
+    ("first_step", "volumes", "is_valid"),
+    [
+        ("rm -rf /app/data/*", ["/app/data"], False),
+        ("test ! -e /app/v1 -a -e /app/v2", ["/app/data"], True),
+        ("test ! -e /app/v1 -a -e /app/v2", [], False),
+    ],
+    ids=["erasing", "anonymous-volume", "no-volume"],
+)
+def test_an_upgrade_runs_the_new_program_on_the_data_that_up_would_keep(api, removal, first_step, volumes, is_valid, tmp_path):
     name = f"store-{secrets.token_hex(3)}"
     for version, step in ((1, "true"), (2, first_step)):
         script = rf'{step}\nmkdir -p /app/data\nexec {SERVER} "$@"\n'
         dockerfile = f"FROM {copies.prepare_image()}\nRUN mkdir /app && touch /app/v{version} && printf '{script}' >/app/server\n"
         list(api.build(fileobj=BytesIO(dockerfile.encode()), tag=f"{name}:{version}", rm=True))
         removal.callback(api.remove_image, f"{name}:{version}")
-    write_compose(tmp_path, {"db": {"image": f"{name}:1", "command": "sh -e /app/server --dir /app/data --appendfsync always"}})
+    command = "sh -e /app/server --dir /app/data --appendfsync always"
+    write_compose(tmp_path, {"db": {"image": f"{name}:1", "command": command, "volumes": volumes}})
     (tmp_path / "upgrade.toml").write_text(f'[[line]]\nat = "1s"\nfault = "upgrade"\ntarget = "all"\nimage = "{name}:2"\n')
     results, _ = run(tmp_path, "redis", "--schedule", "upgrade.toml")
     assert results["valid"] is is_valid
