@@ -19,9 +19,9 @@ from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.target import Node, Target, get_declared_options
 from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.target_loading import load_target_class, register_option_secrets
+from splitbrain.harness.core.util.launchers import INIT_PROGRAMS
 
 PROXIES = ("haproxy", "pgbouncer", "pgpool", "odyssey", "pgcat", "proxysql", "maxscale", "mysqlrouter", "nutcracker", "envoy")
-INIT_PROGRAMS = ("docker-init", "tini", "dumb-init")
 
 
 class DetectedSystem(NamedTuple):

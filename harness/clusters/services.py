@@ -14,6 +14,7 @@ import msgspec
 
 from splitbrain.harness.clusters.detection import PROXIES, DetectedSystem, detect_systems
 from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.util.launchers import INIT_PROGRAMS, SHELLS
 
 WEB_PROXIES = ("nginx", "traefik", "caddy", "varnishd")
 ADDRESS_MANAGERS = {"keepalived", "ucarp", "vip-manager"}  # these move a floating address between containers
@@ -27,7 +28,7 @@ OTHER_DATABASES = (  # also brokers and caches; a target may not exist for them,
 MEMORY_CACHES = ("memcached",)
 JAVA_DATABASES = re.compile(r"kafka\.Kafka|(org\.(elasticsearch|opensearch|neo4j|apache\.(cassandra|zookeeper|pulsar))|com\.neo4j)\..*")
 TOOLS = re.compile(r"exporter|prometheus|grafana|adminer|pgadmin|phpmyadmin|redisinsight|redis-commander|mailhog|mailpit|jaeger|otelcol")
-IDLE_PROGRAMS = {"sh", "bash", "dash", "busybox", "sleep", "tail", "tini", "docker-init", "dumb-init", "psql", "redis-cli", "mysql"}
+IDLE_PROGRAMS = {*SHELLS, *INIT_PROGRAMS, "busybox", "sleep", "tail", "psql", "redis-cli", "mysql"}
 PROBE_PROGRAMS = {  # what health checks run; `runc` is any of them just before it starts
     *("curl", "wget", "nc", "ncat", "netcat", "openssl", "mongosh", "mongo", "pg_isready", "mysqladmin", "mariadb-admin", "varnishadm"),
     *("grep", "pgrep", "pidof", "ps", "cat", "head", "awk", "jq", "echo", "test", "timeout", "service", "ash", "runc"),

@@ -12,8 +12,9 @@ from typing import NamedTuple
 
 from splitbrain.harness.clusters.entry_points import find_entry_program
 from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.util.launchers import INIT_PROGRAMS, SHELLS
 
-LAUNCHERS = frozenset({"sh", "bash", "dash", "ash", "tini", "docker-init", "dumb-init", "sleep"})
+LAUNCHERS = frozenset({*SHELLS, *INIT_PROGRAMS, "sleep"})
 # These run somebody else's program, so their names say nothing about the system.
 RUNTIME = re.compile(r"beam(\.smp)?|epmd|erl_child_setup|java|node|dotnet|(python|ruby|php)[\d.]*")
 PEER_PORTS = frozenset({22, 4369, 25672})  # SSH, Erlang's port mapper, and RabbitMQ's port for Erlang nodes

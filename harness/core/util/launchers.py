@@ -7,13 +7,14 @@ import re
 from collections.abc import Iterable, Sequence
 
 # These run another program, which one of their arguments names.
-LAUNCHER = re.compile(
-    r"(python|pypy|perl)[\d.]*|(ba|da|a)?sh|dumb-init|tini|docker-init|env|exec|nohup|nice|ld-.*\.so.*|.*entrypoint(\.sh)?"
-)
+SHELLS = ("sh", "bash", "ash", "dash")
+INIT_PROGRAMS = ("docker-init", "tini", "tini-static", "dumb-init", "catatonit")
+WRAPPERS = ("env", "nice", "nohup", "numactl", "setpriv")  # they become that program, so they leave no process of their own
 USER_LAUNCHERS = ("gosu", "su-exec", "s6-setuidgid")  # their first argument is a user
+LAUNCHER = re.compile("|".join((*SHELLS, *INIT_PROGRAMS, *WRAPPERS, r"exec|(python|pypy|perl)[\d.]*|ld-.*\.so.*|.*entrypoint(\.sh)?")))
 SCRIPT_SUFFIX = re.compile(r"(/__main__|\.__main__)?(\.py[cz]?|\.pex)?:?$")
 IDLE_COMMAND = re.compile(r"(\S*/)?(\S*coreutils .*/)?(sleep (inf\w*|[3-9]\d\d|\d{4,}|\d\d+m|\d+[hd])|tail -[fF] /dev/null)")
-WRAPPER = re.compile(r"(\S*/)?((ba|da|a)?sh|docker-init|tini|dumb-init)( .*)?")
+WAITING_PARENT = re.compile(rf"(\S*/)?({'|'.join((*SHELLS, *INIT_PROGRAMS))})( .*)?")
 OPTION_OR_VARIABLE = re.compile(r"-|\w+=|\d+$")
 
 
@@ -35,5 +36,5 @@ def name_program(argv: Sequence[str]) -> str:
 
 def is_idle(command_lines: Iterable[str]) -> bool:
     """Return whether these processes do nothing but keep their container alive, perhaps at the end of a script."""
-    programs = [line for line in command_lines if not WRAPPER.fullmatch(line)]
+    programs = [line for line in command_lines if not WAITING_PARENT.fullmatch(line)]
     return bool(programs) and all(map(IDLE_COMMAND.fullmatch, programs))

@@ -6,17 +6,30 @@ Variables are expanded, and so is the one command whose output is known: `$(cat 
 from __future__ import annotations
 
 import re
-import shlex
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from itertools import dropwhile
+from typing import TYPE_CHECKING
+
+from splitbrain.harness.core.util.shell_syntax import (
+    EXPANSION,
+    KEYWORDS,
+    SUBSTITUTION,
+    Part,
+    get_text,
+    list_calls,
+    list_tokens,
+    parse_script,
+    walk_tree,
+)
+
+if TYPE_CHECKING:
+    from tree_sitter import Node
 
 VARIABLE = re.compile(r"\$\$?(?:\{(\w+)(?::?[-=?]([^}]*))?\}|(\w+))")
 # $(cat FILE), $(< FILE) or `cat FILE`; also with a filter for line breaks after it, as in `| tr -d '\n'`.
 FILE_CONTENT = re.compile(r"(?:\$\(|`)\s*(?:cat\s+(?:<\s*)?|<\s*)([^\s|()`]+)\s*(?:\|\s*tr -d [^|()`]*)?[)`]")
-ASSIGNMENT = re.compile(rf"""(?<![^\s;&])(\w+)="?{FILE_CONTENT.pattern}"?(?![^\s;&])""")
-# A comment, an escaped character, quoted text, or the end of a command.
-SYNTAX = re.compile(r"""(?<![^\s;&|])#.*|\\.|'[^']*'|"(?:\\.|[^"\\])*"|;""")
-LITERAL_DOLLAR, FILE_MARK = "\ue000", "\ue001"  # characters for private use, which pass through `shlex` unchanged
-MARKED_FILE = re.compile(rf"{FILE_MARK}(\d+){FILE_MARK}")
+ESCAPE_OR_VARIABLE = re.compile(r"\\(.)|\$(\w+)")
+QUOTED_ESCAPE_OR_VARIABLE = re.compile(r'\\(?:\n|([$`"\\]))|\$(\w+)')
 
 
 def expand_variables(text: str, env: Mapping[str, str]) -> str:
@@ -26,46 +39,67 @@ def expand_variables(text: str, env: Mapping[str, str]) -> str:
 
 def list_read_files(script: str, env: Mapping[str, str]) -> list[str]:
     """Return the paths of the files whose contents a script inserts into its commands."""
-    return [_expand_path(path, env) for path in FILE_CONTENT.findall(script)]
+    substitutions = (get_text(node, script) for node in walk_tree(parse_script(script)) if node.type == SUBSTITUTION)
+    return [path for text in substitutions if (path := _find_read_file(text, env))]
 
 
 def find_file_assignments(script: str, env: Mapping[str, str]) -> dict[str, str]:
     """Return variable -> path for each `NAME=$(cat PATH)` in a script."""
-    return {name: _expand_path(path, env) for name, path in ASSIGNMENT.findall(script)}
+    assignments = (get_text(node, script).partition("=") for node in walk_tree(parse_script(script)) if node.type == "variable_assignment")
+    return {name: path for name, _, value in assignments if (path := _find_read_file(value.strip('"'), env))}
 
 
 def split_script(script: str, env: Mapping[str, str], files: Mapping[str, str]) -> list[str]:
-    """Return the words of a script. `files` has the contents for `list_read_files`; a missing one counts as empty."""
-    contents: list[str] = []
-
-    def mark_file(match: re.Match[str]) -> str:
-        contents.append(files.get(_expand_path(match[1], env), ""))
-        return f"{FILE_MARK}{len(contents) - 1}{FILE_MARK}"
-
-    # A file's content is inserted last, since its quotes and dollar signs mean nothing to the shell.
-    marked = SYNTAX.sub(_keep_meaning, FILE_CONTENT.sub(mark_file, script.replace(FILE_MARK, "")))
-    try:
-        words = shlex.split(marked)
-    except ValueError:  # an unclosed quote
-        words = marked.split()
-    expanded = [expand_variables(word, env).replace(LITERAL_DOLLAR, "$") for word in words]
-    return [MARKED_FILE.sub(lambda match: contents[int(match[1])], word) for word in expanded]
+    """Return the words and operators of a script. `files` has the contents for `list_read_files`; a missing one counts as empty."""
+    expander = _Expander(script, env, files)
+    return [expander.join(token.parts) for token in list_tokens(script) if token.text != "\n"]
 
 
-def _keep_meaning(match: re.Match[str]) -> str:
-    """Rewrite what `shlex` would lose: that a dollar sign is quoted, and that a semicolon ends a word.
-
-    Comments are dropped here, since `shlex` would also begin one in the middle of a word.
-    """
-    text = match[0]
-    if text.startswith("#"):
-        return ""
-    if text == ";":
-        return " ; "
-    if text.startswith("'"):
-        return text.replace("$", LITERAL_DOLLAR)
-    return text.replace("\\$", LITERAL_DOLLAR)
+def split_calls(script: str, env: Mapping[str, str], files: Mapping[str, str]) -> list[list[str]]:
+    """Return the words of each simple command without the keywords before it, expanded as by `split_script`."""
+    expander = _Expander(script, env, files)
+    calls = (dropwhile(lambda word: word.text in KEYWORDS, call) for call in list_calls(script))
+    return [[expander.join(word.parts) for word in call] for call in calls]
 
 
-def _expand_path(text: str, env: Mapping[str, str]) -> str:
-    return expand_variables(text.strip("\"'"), env)
+def _find_read_file(substitution: str, env: Mapping[str, str]) -> str:
+    """Return the path of the file whose content is the output of this substitution, or ""."""
+    match = FILE_CONTENT.fullmatch(substitution.strip())
+    return expand_variables(match[1].strip("\"'"), env) if match else ""
+
+
+class _Expander:
+    """Removes the quotes from the words of one script, and expands them. The output of an unknown command stays as it was written."""
+
+    def __init__(self, script: str, env: Mapping[str, str], files: Mapping[str, str]) -> None:
+        self._script, self._env, self._files = script, env, files
+
+    def join(self, parts: Iterable[Part]) -> str:
+        """Return the word that these parts make."""
+        return "".join(map(self._expand, parts))
+
+    def _expand(self, part: Part) -> str:
+        text = self._script[part.start : part.end]
+        if part.type == "raw_string":
+            return text[1:-1]
+        if part.type == "string" and part.node is not None:
+            return self._expand_quoted(part.node)
+        if part.type == EXPANSION:
+            return expand_variables(text, self._env)
+        if part.type == SUBSTITUTION:
+            path = _find_read_file(text, self._env)
+            return text.replace(text.strip(), self._files.get(path, "")) if path else text
+        return ESCAPE_OR_VARIABLE.sub(self._replace, text)
+
+    def _expand_quoted(self, string: Node) -> str:
+        expanded, position = "", string.start_byte + 1
+        for child in string.children:
+            if child.type in (SUBSTITUTION, EXPANSION):
+                expanded += QUOTED_ESCAPE_OR_VARIABLE.sub(self._replace, self._script[position : child.start_byte])
+                expanded += self._expand(Part(child.type, child.start_byte, child.end_byte))
+                position = child.end_byte
+        return expanded + QUOTED_ESCAPE_OR_VARIABLE.sub(self._replace, self._script[position : string.end_byte - 1])
+
+    def _replace(self, match: re.Match[str]) -> str:
+        escaped, variable = match.groups("")
+        return self._env.get(variable, "") if variable else escaped

@@ -8,6 +8,7 @@ import re
 from collections.abc import Sequence
 
 from splitbrain.harness.core.protocols.containers import find_option_value
+from splitbrain.harness.core.util.shell_syntax import KEYWORDS, Token
 from splitbrain.harness.run.overrides import scripts
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.services import Service
@@ -17,20 +18,21 @@ LAST_FILE = "global/pg_control"  # of a base backup, so one that was interrupted
 SHORT_OPTION = re.compile(r"-[CkNnPRvWwz]*D(.*)", re.DOTALL)  # it may follow options without a value, and its own may follow at once
 PIPE = re.compile(r"[^;|()\n]*\|[\s\\]*")  # what stands between two calls of a pipeline
 ENDS_OF_BLOCKS = ("}", "done", "fi", "esac")
-Call = Sequence[re.Match[str]]
+Call = Sequence[Token]
 
 
 def guard_base_backup(service: Service) -> None:
     """Put a test for a complete backup before each call in the service's script. Braces keep the operators around it as they are."""
     script = scripts.find_script(service)
-    calls = list(scripts.list_calls(script.text)) if script is not None else []
+    text = script.text if script is not None else ""
+    calls = scripts.list_calls(text)
     insertions = {}
     for at, call in enumerate(calls):
-        program = scripts.strip_wrappers([word[0] for word in call])
+        program = scripts.strip_wrappers([word.text for word in call])
         folder = _find_folder(program)
         if folder and posixpath.basename(program[0]) == PROGRAM:
-            insertions[_find_start(calls[: at + 1])] = f"{{ test -s {folder}/{LAST_FILE} || "
-            insertions[call[-1].end()] = "; }"
+            insertions[_find_start(text, calls[: at + 1])] = f"{{ test -s {folder}/{LAST_FILE} || "
+            insertions[call[-1].end] = "; }"
     if script is not None and insertions:
         scripts.insert_into_script(service, script, insertions)
     elif any(PROGRAM in word for word in scripts.list_words(service)):
@@ -46,12 +48,12 @@ def _find_folder(program: Sequence[str]) -> str:
     return find_option_value(program, "--pgdata")
 
 
-def _find_start(calls: Sequence[Call]) -> int:
+def _find_start(script: str, calls: Sequence[Call]) -> int:
     """Return where the last call begins, together with those that write into it. These would die if it did not read."""
     *earlier, first = calls
     for call in reversed(earlier):
-        gap = first[0].string[call[-1].end() : first[0].start()]
-        if not PIPE.fullmatch(gap) or call[0][0] in ENDS_OF_BLOCKS or first[0][0] in scripts.KEYWORDS:
+        gap = script[call[-1].end : first[0].start]
+        if not PIPE.fullmatch(gap) or call[0].text in ENDS_OF_BLOCKS or first[0].text in KEYWORDS:
             break
         first = call
-    return next(word for word in first if word[0] not in scripts.KEYWORDS).start()
+    return next(word for word in first if word.text not in KEYWORDS).start

@@ -82,8 +82,8 @@ def _find_call_ends(script: scripts.Script, server: str) -> list[int]:
         return [len(script.text)]
     ends = []
     for call in scripts.list_calls(script.text):
-        if any(_starts_server(tail, server) for tail in scripts.list_tails([word[0] for word in call])):
-            ends.append(call[-1].end())
+        if any(_starts_server(tail, server) for tail in scripts.list_tails([word.text for word in call])):
+            ends.append(call[-1].end)
     return ends
 
 

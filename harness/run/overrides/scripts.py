@@ -5,30 +5,22 @@ from __future__ import annotations
 import posixpath
 import re
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.core.protocols.containers import SHELL_SCRIPT_FLAG
+from splitbrain.harness.core.util import shell_syntax
+from splitbrain.harness.core.util.launchers import INIT_PROGRAMS, SHELLS, USER_LAUNCHERS, WRAPPERS
+from splitbrain.harness.core.util.shell_syntax import KEYWORDS, Token
 from splitbrain.harness.core.written_secrets import has_written_secret
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.services import OWN_VARIABLES, Command, Insertion, Service
 
-SHELLS = ("sh", "bash", "ash", "dash")
 PRELUDE = "fix-prelude"  # the name in `sh -c SCRIPT NAME` of a shell that an override has added, and that runs its further arguments
-TOKEN = re.compile(
-    r"""(?P<ignored>\\\n|\#.*)
-      | (?P<redirection>\d*[<>]+&?[ ]*[^\s;&|()]*)
-      | (?P<word>(?:\$\([^()]*\)|\$\{[^{}]*\}|`[^`]*`|'[^']*'|"(?:[^"\\]|\\[\s\S])*"|\\.|[^\s;&|()<>'"\\])+)
-      | (?P<end>[;&|()\n])""",
-    re.VERBOSE,
-)
-HERE_DOCUMENT = re.compile(r"""<<-?[ ]*['"]?(\w+).*\n((?:.*\n)*?\t*\1$)""", re.MULTILINE)
-KEYWORDS = ("if", "then", "else", "elif", "while", "until", "do", "!", "{")
 RUNS_ITS_ARGUMENTS = re.compile(r"exec|python[\d.]*|--|.*entrypoint(\.sh)?")
-HAS_OWN_OPTIONS = re.compile(r"env|tini(-static)?|dumb-init|docker-init|catatonit|numactl|setpriv")  # these run their arguments too
+HAS_OWN_OPTIONS = re.compile("|".join((*INIT_PROGRAMS, *WRAPPERS)))  # these run their arguments too
 RUNS_WHAT_FOLLOWS = re.compile(rf"{HAS_OWN_OPTIONS.pattern}|runuser|sudo|wait.*|.*\.sh")  # after `--`, unlike `chown -- postgres`
 TAKES_USER_NAME = ("su", "runuser", "sudo")  # `postgres` after these is no program
-SWITCHES_USER = ("gosu", "su-exec")
 ASSIGNMENT = re.compile(r"\w+=")
 SIGNIFICANT = re.compile(r"""[^\s'"\\]""")  # splitting a command neither adds nor removes such a character
 
@@ -61,11 +53,11 @@ def strip_wrappers(words: Sequence[str]) -> list[str]:
         name = posixpath.basename(words[at])
         if name in SHELLS and PRELUDE in words[at + 3 : at + 4]:
             at += 4
-        elif name in SWITCHES_USER:
+        elif name in USER_LAUNCHERS:
             at += 2
         elif HAS_OWN_OPTIONS.fullmatch(name):
             at += 1
-            while at < len(words) and words[at].startswith("-"):
+            while at < len(words) and (words[at].startswith("-") or words[at].isdigit()):
                 at += 1
         elif name in KEYWORDS or ASSIGNMENT.match(words[at]) or RUNS_ITS_ARGUMENTS.fullmatch(name):
             at += 1
@@ -111,16 +103,15 @@ def _locate_script(call: Sequence[str]) -> int:
     return next((at for at in range(2, len(call)) if SHELL_SCRIPT_FLAG.fullmatch(call[at - 1])), 0)
 
 
-def list_calls(script: str) -> Iterator[list[re.Match[str]]]:
-    """Yield the words of each simple command in a script."""
-    code = HERE_DOCUMENT.sub(lambda match: match[0].removesuffix(match[2]).ljust(len(match[0])), script)
-    words: list[re.Match[str]] = []
-    for token in TOKEN.finditer(f"{code}\n;"):
-        if token.lastgroup == "word":
-            words.append(token)
-        elif token.lastgroup == "end" and words:
-            yield words
-            words = []
+def list_calls(script: str) -> list[list[Token]]:
+    """Return the words of each simple command in a script, as the Compose file has them."""
+    calls = shell_syntax.list_calls(_hide_escapes(script))
+    return [[word._replace(text=script[word.start : word.end]) for word in call] for call in calls]
+
+
+def _hide_escapes(text: str) -> str:
+    """Return a text of the same length, in which Compose's `$$` reads as the `$` that a shell gets."""
+    return text.replace("$$", "_$")
 
 
 def insert_into_script(service: Service, script: Script, insertions: Mapping[int, str]) -> None:
@@ -163,7 +154,7 @@ def has_operator(command: Command) -> bool:
     """Return whether a command is a string with a shell's operator, at which Compose 2 ends it."""
     if not isinstance(command, str):
         return False
-    return any(token.lastgroup in ("end", "redirection") and token[0] != "\n" for token in TOKEN.finditer(command))
+    return any(token.kind != "word" and token.text != "\n" for token in shell_syntax.list_tokens(_hide_escapes(command)))
 
 
 def explain_unrepeatable(service: Service, key: str, command: Command) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os.path
-import re
 from collections.abc import Iterable, Sequence
 
 import msgspec
@@ -14,10 +13,10 @@ from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.launchers import is_idle, name_program, strip_launchers
+from splitbrain.harness.core.util.shell_words import split_calls
 
 # These run before their server does. A run that began then would leave that server out, or would find only Patroni's etcd.
 SERVER_STARTERS = frozenset({"patroni", "pg_autoctl", "repmgr", "stolon-keeper", "initdb", "pg_basebackup"})
-COMMAND_SEPARATOR = re.compile(r"[;&|\n]+\s*(?:(?:then|else|do)\s)?")
 
 
 def may_get_server(container: Container) -> bool:
@@ -38,7 +37,7 @@ def will_start_server(container: Container, targets: Iterable[str]) -> bool:
     commands = [container.command]
     for flag, script in zip(container.command, container.command[1:], strict=False):
         if SHELL_SCRIPT_FLAG.fullmatch(flag):
-            commands += [tuple(container.split(part)) for part in COMMAND_SEPARATOR.split(script)]
+            commands += map(tuple, split_calls(script, container.env, container.secrets))
     later = msgspec.structs.replace(container, processes=tuple(filter(None, map(strip_launchers, commands))))
     return any(load_target_class(name).recognise(later) for name in targets)
 
