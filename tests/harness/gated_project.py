@@ -160,7 +160,7 @@ def imitate_project(tmp_path, monkeypatch):
     for module in (fault_gate, driver_module, system_lines):
         monkeypatch.setattr(module, "load_fault_class", classes.__getitem__)
     monkeypatch.setattr("splitbrain.harness.run.planning.setup.is_registered", lambda kind, name: name in classes)
-    for module in ("run.setup", "run.preparation.survey"):
+    for module in ("run.planning.setup", "run.preparation.survey"):
         monkeypatch.setattr(f"splitbrain.harness.{module}.find", lambda kind, name: classes.get(name) or find(kind, name))
     return made
 
