@@ -13,7 +13,7 @@ import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache
-from importlib.metadata import EntryPoint, EntryPoints, entry_points
+from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
 from typing import Any
 
@@ -86,13 +86,14 @@ def split_file(name: str) -> tuple[str, str] | None:
 
 
 @cache
-def _read_entry_points() -> EntryPoints:
-    return entry_points()  # all groups at once, because each call reads every package's file
+def _read_entry_points() -> list[EntryPoint]:
+    found = entry_points()  # all groups at once, because each call reads every package's file
+    return [each for group in found.groups if group.startswith(GROUP_PREFIX) for each in found.select(group=group)]
 
 
 @cache
 def _get_entry_points(kind: str) -> dict[str, EntryPoint]:
-    return {entry_point.name: entry_point for entry_point in _read_entry_points().select(group=GROUP_PREFIX + kind)}
+    return {entry_point.name: entry_point for entry_point in _read_entry_points() if entry_point.group == GROUP_PREFIX + kind}
 
 
 def list_registered(kind: str) -> list[str]:
