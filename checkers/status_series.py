@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import Any, NamedTuple
 
-from splitbrain.harness.check.safeguards.discarded_data import DATA_DISCARDED, REPORT_DELAY_NS
+from splitbrain.harness.check.rules.discarded_data import DATA_DISCARDED, REPORT_DELAY_NS
 from splitbrain.harness.check.timeline.intervals import FaultInterval, format_fault_phrase, get_affected_nodes
 from splitbrain.harness.core.protocols.status import BOOT, StatusSample
 

@@ -17,9 +17,9 @@ from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from splitbrain.harness.check.checking import make_checker
 from splitbrain.harness.check.jobs.budget import Job, run_jobs
 from splitbrain.harness.check.jobs.case import Case, CheckRequest
+from splitbrain.harness.check.jobs.checker_options import make_checker
 from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec

@@ -14,7 +14,7 @@ import msgspec
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.fault_costs import Burst
 from splitbrain.harness.core.masking import mask_distinctive
-from splitbrain.harness.core.write_doubts import CONFLICT
+from splitbrain.harness.core.write_doubts import CONFLICT, EXPIRY
 
 Valid = bool | Literal["unknown"]
 SCHEMA_VERSION = 1
@@ -290,6 +290,11 @@ class AtEnd(msgspec.Struct):
     def is_disputed(self) -> bool:
         """Whether other evidence contradicts the final reads."""
         return any(doubt.code == CONFLICT for doubt in self.doubts)
+
+    @property
+    def may_hide_loss(self) -> bool:
+        """Whether more writes may be lost than were counted."""
+        return self.is_disputed or (self.undecided > 0 and any(doubt.code != EXPIRY for doubt in self.doubts))
 
     def add(self, must: Collection[Hashable], shown: Mapping[str, Collection[Hashable]], nodes: Sequence[str]) -> frozenset[Hashable]:
         """Count one object (a set, an account, a list), and return its items that are on no node.

@@ -11,6 +11,7 @@ LATE_WAIT_EVENT = "late-writes"  # before and, with `is_over`, after final reads
 ARRIVING = "still-arriving"  # missing data was still coming in when the wait ended
 INCOMPLETE = "incomplete-read"  # the final reads succeeded, but something may hide data from them
 CONFLICT = "conflicting-evidence"  # the final reads show writes that other evidence lacks
+EXPIRY = "expired"  # retention or compaction may have removed them
 
 
 class WriteDoubt(msgspec.Struct):

@@ -19,7 +19,7 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
-from splitbrain.harness.check.explanations.run_failures import CRASHED, mark_cut_short
+from splitbrain.harness.check.explanations.run_failures import CRASHED
 from splitbrain.harness.clusters.logins import Rejections, add_rejections, get_rejections
 from splitbrain.harness.core.errors import (
     EXIT_INTERNAL,
@@ -177,6 +177,7 @@ class HistoryRun:
     def check(self, folder: Path, process_exit: ProcessExit) -> tuple[RunReport | None, int]:
         from splitbrain.harness.check.checking import read_and_check
         from splitbrain.harness.check.jobs.case import Budget, CheckRequest, read_case
+        from splitbrain.harness.check.rules.cut_short import make_early_end_doubt
         from splitbrain.harness.compiled.policy import run_without_compiling
 
         code, history = process_exit.exit_code, folder / "history.jsonl"
@@ -196,7 +197,7 @@ class HistoryRun:
         if code == EXIT_USAGE and results.valid is not False:
             return no_verdict
         if process_exit.code == EXIT_UNKNOWN and results.valid is True:
-            mark_cut_short(results, f"see {folder / 'harness.log'}")
+            results.add_doubt(make_early_end_doubt(f"see {folder / 'harness.log'}"))
         return make_report(results, case), code
 
 

@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
-from splitbrain.harness.check.safeguards.tracing_harm import find_refused_sudo
+from splitbrain.harness.check.rules.tracing_harm import find_refused_sudo
 from splitbrain.harness.clusters.logins import await_logins
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.behind import list_application_nodes, qualify_options

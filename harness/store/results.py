@@ -5,14 +5,16 @@ Scripts and CI read this, so its fields are stable; they are documented in docs/
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.checker_rulings import apply_decision, list_rulings
 from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.reach import Unreached
-from splitbrain.harness.core.rulings import Ruling
+from splitbrain.harness.core.rulings import Decision, Doubt, Finding, Ruling, Waiver, decide
 from splitbrain.harness.core.verdict import (
     SCHEMA_VERSION,
     Anomaly,
@@ -22,15 +24,14 @@ from splitbrain.harness.core.verdict import (
     Primaries,
     Reason,
     Staleness,
-    Valid,
     Verdict,
     join_reasons,
     reconcile_reasons,
-    worst_verdict,
 )
 from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
 
 INCOMPLETE_PREFIX = "the explanation is incomplete: "
+NO_CHECKERS = Doubt("no-checkers", Reason("no-checkers", "no checker has examined this history"))
 
 
 class Results(msgspec.Struct):
@@ -154,6 +155,14 @@ class Results(msgspec.Struct):
         """Replace both `reasons` and `reason`."""
         self.reasons, self.reason = list(reasons), join_reasons(reasons)
 
+    def add_doubt(self, doubt: Doubt) -> None:
+        """Decide again with one more doubt, which must void nothing."""
+        self.rulings = [*self.rulings, doubt]
+        self.valid = decide(self.rulings).valid
+        if self.valid == "unknown":
+            self.holds = []
+            self.set_reasons(doubt.reason, *self.list_reasons())
+
     def to_json(self) -> bytes:
         """Return the results as one line of JSON. Equal results give identical bytes."""
         return msgspec.json.encode(self, enc_hook=str)
@@ -176,36 +185,63 @@ def format_schema() -> str:
     return msgspec.json.format(msgspec.json.encode(described), indent=2).decode() + "\n"
 
 
-def combine_verdicts(path: str, verdicts: dict[str, Verdict], expected: str, notes: list[str]) -> Results:
-    """Combine the checkers' verdicts into results with the worst verdict, and all anomalies and models."""
-    valid: Valid = worst_verdict(verdict.valid for verdict in verdicts.values())
-    results = Results(SCHEMA_VERSION, path, valid, expected=expected, notes=notes)
-    reasons: list[Reason] = []
-    remarks: list[Reason] = []  # of valid checkers in an unknown verdict: they must not become its headline
-    for name, verdict in verdicts.items():
-        entry: dict[str, Any] = {"valid": verdict.valid}
-        codes = [reason.code for reason in verdict.list_reasons()]
-        for field, value in (("reason", verdict.reason), ("codes", codes), ("counts", verdict.counts), ("facts", verdict.facts)):
-            if value:
-                entry[field] = value
-        results.checkers[name] = entry
-        results.anomalies += verdict.anomalies
-        results.at_end += verdict.at_end
-        if verdict.valid is False:
-            results.broken += [kind for kind in verdict.broken or verdict.counts if kind not in results.broken]
-        for kind, count in verdict.counts.items():
-            results.counts[kind] = results.counts.get(kind, 0) + count
-        results.not_ += [model for model in verdict.not_models if model not in results.not_]
-        results.holds += [model for model in verdict.holds if model not in results.holds]
-        if verdict.reason and verdict.valid != valid and valid is False:
-            results.notes.append(f"{name}: {verdict.reason}")
-        elif verdict.valid == valid:
-            reasons += verdict.list_reasons()
-        else:
-            remarks += verdict.list_reasons()
-    results.set_reasons(*dict.fromkeys([*reasons, *remarks]))
-    results.coverage = verdicts["coverage"].facts if "coverage" in verdicts else {}
+def combine_verdicts(
+    path: str, verdicts: Mapping[str, Verdict], expected: str, notes: list[str], of_rules: Sequence[Ruling] = ()
+) -> Results:
+    """Decide on the checkers' verdicts and the rulings of the rules. Return results with all anomalies and models that are not voided."""
+    of_checkers = [ruling for name, verdict in verdicts.items() for ruling in list_rulings(name, verdict)]
+    rulings = list(dict.fromkeys([*(of_checkers if verdicts else [NO_CHECKERS]), *of_rules]))
+    decision = decide(rulings)
+    waivers = [ruling for ruling in rulings if isinstance(ruling, Waiver)]
+    remaining = {name: apply_decision(name, verdict, decision, waivers) for name, verdict in verdicts.items()}
+    results = Results(SCHEMA_VERSION, path, decision.valid, expected=expected, notes=notes, rulings=rulings)
+    for name, verdict in remaining.items():
+        add_checker(results, name, verdict)
+    for finding in decision.findings:
+        if finding.rule not in verdicts:
+            _add_types(results, {finding.reason.code: finding.count}, [finding.reason.code])
+    if decision.valid == "unknown" and any(doubt.rule not in verdicts for doubt in decision.doubts):
+        results.holds = []
+    _add_reasons(results, decision, remaining, waivers)
+    results.coverage = remaining["coverage"].facts if "coverage" in remaining else {}
     return results
+
+
+def add_checker(results: Results, name: str, verdict: Verdict) -> None:
+    """Add a checker's entry, anomalies and models. That does not change the verdict."""
+    entry: dict[str, Any] = {"valid": verdict.valid}
+    codes = [reason.code for reason in verdict.list_reasons()]
+    for field, value in (("reason", verdict.reason), ("codes", codes), ("counts", verdict.counts), ("facts", verdict.facts)):
+        if value:
+            entry[field] = value
+    results.checkers[name] = entry
+    results.anomalies += verdict.anomalies
+    results.at_end += verdict.at_end
+    _add_types(results, verdict.counts, (verdict.broken or verdict.counts) if verdict.valid is False else ())
+    results.not_ += [model for model in verdict.not_models if model not in results.not_]
+    results.holds += [model for model in verdict.holds if model not in results.holds]
+
+
+def _add_types(results: Results, counts: Mapping[str, int], broken: Iterable[str]) -> None:
+    results.broken += [type_ for type_ in broken if type_ not in results.broken]
+    for type_, count in counts.items():
+        results.counts[type_] = results.counts.get(type_, 0) + count
+
+
+def _add_reasons(results: Results, decision: Decision, verdicts: Mapping[str, Verdict], waivers: Sequence[Waiver]) -> None:
+    """Give the reasons that decide first, since the first becomes the headline. In an invalid verdict, the others are notes."""
+    deciding: Sequence[Finding | Doubt] = decision.findings or decision.doubts
+    reasons = [ruling.reason for ruling in deciding if ruling.rule not in verdicts]
+    remarks: list[Reason] = []
+    for name, verdict in verdicts.items():
+        if verdict.valid == decision.valid:
+            reasons += verdict.list_reasons()
+        elif decision.valid is not False:
+            remarks += verdict.list_reasons()
+        elif verdict.reason:
+            results.notes.append(f"{name}: {verdict.reason}")
+    refusals = [waiver.reason for waiver in waivers if not waiver.allows and not waiver.settles and decision.findings]
+    results.set_reasons(*dict.fromkeys([*reasons, *refusals, *remarks]))
 
 
 def make_error_results(path: str, error: str) -> Results:

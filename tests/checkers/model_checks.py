@@ -2,9 +2,9 @@
 
 import msgspec
 
-from splitbrain.harness.check.checking import make_checker
 from splitbrain.harness.check.interface.protocol import CheckContext, known_models
 from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.jobs.checker_options import make_checker
 from splitbrain.harness.check.witnesses.verify import REJECTED, check_and_verify
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.verdict import Verdict

@@ -8,10 +8,10 @@ import re
 import msgspec
 import pytest
 
-from splitbrain.harness.check.checking import make_checker
 from splitbrain.harness.check.interface.protocol import known_models
 from splitbrain.harness.check.interface.signature import get_signature
 from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.jobs.checker_options import make_checker
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.keys import has_named_key, is_pair, strip_key
 from tests.checkers.model_checks import KEYS, check, make_main_checker, read_as_arrays

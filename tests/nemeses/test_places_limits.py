@@ -4,7 +4,6 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.check.safeguards.tracing_harm import discard_if_tracing_harmed
 from splitbrain.harness.clusters.ssh.cluster import SshCluster
 from splitbrain.harness.core.fault_gate import load_faults
 from splitbrain.harness.core.hazards import Hazards
@@ -16,6 +15,7 @@ from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.logs import STAMP_LENGTH, RunLogs, ServiceLines
 from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule.record import record_schedule
+from testkit.harness.decisions import decide_on
 from tests.nemeses.schedule_drivers import NODES, driver
 
 
@@ -61,8 +61,7 @@ def test_a_refused_sudo_withdraws_only_violations(tmp_path, valid, expected):
     (tmp_path / "n1" / "service.log").write_text(f"{stamp} sudo: effective uid is not 0\n")
     events = [{"event": "start", "time": 0, "wall_ns": 0}, {"event": TRACED, "time": 1}]
     context = CheckContext(events=events, logs=RunLogs(tmp_path), service_lines=ServiceLines(tmp_path, events))
-    (verdict,) = discard_if_tracing_harmed({"exits": Verdict(valid)}, context).values()
-    assert verdict.valid == expected
+    assert decide_on({"exits": Verdict(valid)}, context=context).valid == expected
 
 
 @pytest.mark.parametrize("jobs", [(), ("init",)])

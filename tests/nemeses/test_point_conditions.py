@@ -5,7 +5,6 @@ import tomllib
 
 import pytest
 
-from splitbrain.harness.check.explanations.run_failures import discard_if_tracer_lost
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.points import CallPattern, Point, format_point, translate_glob
@@ -14,6 +13,7 @@ from splitbrain.harness.experiments.reductions import ShrinkCase, remove_faults,
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule.conditions import PointCondition, ScheduleEvent
+from testkit.harness.decisions import decide_on
 from tests.nemeses.schedule_drivers import S, driver
 
 
@@ -130,5 +130,5 @@ def test_clusters_that_cannot_be_traced_are_refused(settings, reason, tmp_path):
 
 def test_lost_tracer_discards_an_invalid_verdict():
     verdicts = {"set": Verdict(False)}
-    assert discard_if_tracer_lost(verdicts, [{"event": "phase"}]) == verdicts
-    assert [each.valid for each in discard_if_tracer_lost(verdicts, [{"event": "tracer-lost", "says": "it died"}]).values()] == ["unknown"]
+    assert decide_on(verdicts, [{"event": "restarted"}]).valid is False
+    assert decide_on(verdicts, [{"event": "tracer-lost", "says": "it died"}]).valid == "unknown"

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.check.checking import make_checker
 from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.jobs.checker_options import make_checker
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import Option

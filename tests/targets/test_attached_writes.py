@@ -4,10 +4,10 @@ import socket
 
 import pytest
 
-from splitbrain.harness.check.safeguards.discarded_data import withdraw_after_discard
 from splitbrain.harness.core.util.procfs import parse_sockets
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.targets.local_connections import count_local_connections
+from testkit.harness.decisions import decide_on
 from tests.targets.tls_servers import make_target
 
 
@@ -31,5 +31,5 @@ def test_only_connections_to_that_address_are_counted():
 )
 def test_data_that_the_system_dropped_by_its_settings_is_no_violation(figures, valid):
     verdicts = {"set": Verdict(False, counts={"lost": 3}), "stats": Verdict(True)}
-    found = withdraw_after_discard(verdicts, None, [{"event": "figures", "node": "n1", "figures": figures}])
-    assert (found["set"].valid, found["stats"].valid) == (valid, True) and ("n1 dropped some" in (found["set"].reason or "")) == bool(valid)
+    found = decide_on(verdicts, [{"event": "figures", "node": "n1", "figures": figures}])
+    assert (found.valid, found.checkers["stats"]["valid"]) == (valid, True) and ("n1 dropped some" in found.reason) == bool(valid)

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.check.checking import make_checker
 from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.jobs.checker_options import make_checker
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.experiments.matrix import read_matrix_rows
 from splitbrain.harness.history.read import read_history

@@ -6,8 +6,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from splitbrain.harness.check.checking import make_checker
 from splitbrain.harness.check.jobs.case import CheckRequest, read_case
+from splitbrain.harness.check.jobs.checker_options import make_checker
 from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.history.formats import jsonl
 from splitbrain.harness.history.history import History

@@ -28,7 +28,7 @@ def add_run_facts(results: Results, events: Events, folder: Path, polls: Polls |
     `polls` are those of the run's timeline. `show` has none, since it does not read the history.
     """
     polls = polls or Polls(events)
-    results.cut_short = _describe_early_end(events, folder)
+    results.cut_short = describe_early_end(events, folder)
     results.several_primaries = polls.list_overlaps()
     results.left_behind = _collect_messages(events, "left-behind") or _collect_messages(events, "not-removed")
     results.broken_containers = {event["container"]: event["problem"] for event in events if event["event"] == "left-broken"}
@@ -77,7 +77,7 @@ def _collect_messages(events: Events, *kinds: str) -> list[str]:
     return list(dict.fromkeys(" ".join(str(event.get("says", "")).split()) for event in events if event["event"] in kinds))
 
 
-def _describe_early_end(events: Events, folder: Path) -> str:
+def describe_early_end(events: Events, folder: Path) -> str:
     """Return why and when the run ended early, or "" if it ran to its end."""
     phases = [event["phase"] for event in events if event["event"] == "phase"]
     reasons = []

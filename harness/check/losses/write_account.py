@@ -25,11 +25,11 @@ from splitbrain.harness.check.losses.moments import Gap
 from splitbrain.harness.check.losses.sampled_misses import SampledMisses
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import CUT_SHORT, AtEnd, Reason, Verdict
-from splitbrain.harness.core.write_doubts import CONFLICT, DOUBT_EVENT, INCOMPLETE, LATE_WAIT_EVENT, WriteDoubt
+from splitbrain.harness.core.write_doubts import CONFLICT, DOUBT_EVENT, EXPIRY, INCOMPLETE, LATE_WAIT_EVENT, WriteDoubt
 from splitbrain.harness.history.history import History
 
 NOT_READ = Reason("no-final-read", "no final read covers them")
-EXPIRED = Reason("expired", "retention or compaction may have removed them")
+EXPIRED = Reason(EXPIRY, "retention or compaction may have removed them")
 MAYBE_TAKEN = Reason("maybe-taken", "a dequeue of unknown outcome may have taken them")
 # What these doubts mean for the verdict is for the checker and the workload to say. All others rule out a valid one.
 TOLERATED = (NOT_READ, EXPIRED, MAYBE_TAKEN)
@@ -176,9 +176,7 @@ class WriteAccount:
 
 def may_hide_loss(at_end: AtEnd) -> bool:
     """Return whether more writes may be lost than were counted."""
-    if at_end.is_disputed:
-        return True
-    return at_end.undecided > 0 and any(doubt.code != EXPIRED.code for doubt in at_end.doubts)
+    return at_end.may_hide_loss
 
 
 def _read_doubt(event: Mapping[str, Any]) -> WriteDoubt:

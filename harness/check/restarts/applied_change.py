@@ -29,25 +29,22 @@ NOT_RECOVERED = "not-recovered"
 KEEP_THE_DATA = "Do not apply it this way to a project with data: move the data first, or dump it and load it afterwards"
 
 
-def judge_applied_change(events: Events, verdicts: dict[str, Verdict]) -> dict[str, Verdict]:
-    """Return a run's verdicts with that on its override, if it has applied one. A doubt about that withholds all findings."""
-    if doubt := next((event for event in events if event["event"] == CHANGE_DOUBT), None):
-        reasons = [Reason(CHANGE_DOUBT, "the change could not be rehearsed", doubt["says"])]
-        failed = {name: each for name, each in verdicts.items() if each.valid is False}
-        withheld = {name: Verdict("unknown", reasons=reasons, facts=each.facts, at_end=each.at_end) for name, each in failed.items()}
-        return verdicts | withheld | {CHECKER: Verdict("unknown", reasons=reasons)}
+def check_applied_change(events: Events) -> dict[str, Verdict]:
+    """Return the verdict on a run's override, under its name. A run without one has none, nor has one that could not rehearse it."""
+    if any(event["event"] == CHANGE_DOUBT for event in events):
+        return {}
     change = read_applied_change(events)
     if change is None and any(event["event"] == CHANGE_PENDING for event in events):
         reason = Reason(CHANGE_PENDING, "the override of --apply was never applied", "so this run has tested only the unchanged project")
-        return verdicts | {CHECKER: Verdict("unknown", reasons=[reason])}
+        return {CHECKER: Verdict("unknown", reasons=[reason])}
     if change is None:
-        return verdicts
+        return {}
     anomalies = list(_list_anomalies(change, events))
     if not anomalies:
-        return verdicts | {CHECKER: Verdict(True)}
+        return {CHECKER: Verdict(True)}
     reasons = [Reason(anomaly.type, anomaly.message) for anomaly in anomalies if anomaly.type != NOT_RECOVERED]
     counts = dict(Counter(anomaly.type for anomaly in anomalies))
-    return verdicts | {CHECKER: Verdict(False, anomalies=anomalies, counts=counts, reasons=reasons)}
+    return {CHECKER: Verdict(False, anomalies=anomalies, counts=counts, reasons=reasons)}
 
 
 def _list_anomalies(change: AppliedChange, events: Events) -> Iterator[Anomaly]:

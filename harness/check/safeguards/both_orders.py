@@ -13,8 +13,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from splitbrain.harness.check.jobs.case import Case
-from splitbrain.harness.check.safeguards.doubts import list_violations, withdraw_results
+from splitbrain.harness.check.jobs.case import STATS, Case
+from splitbrain.harness.core.rulings import ALL, Doubt, decide
 from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.time_order import Precedence, TimeOrder, find_time_order, sort_by_time
@@ -23,6 +23,7 @@ from splitbrain.harness.store.results import Results
 if TYPE_CHECKING:
     from splitbrain.harness.history.time_order import Ints
 
+DISPUTED_ORDER = "disputed-order"
 ORDER_HINT = "if all times come from one clock, add --order times; if each line was written as it happened, add --order lines"
 SORTED = "the lines are not in the order of their times, so they were sorted by time, and operations are numbered in that order"
 Check = Callable[[Callable[[], Case]], tuple[Case, Results]]  # checks the case that its argument returns
@@ -39,13 +40,13 @@ def confirm_by_times(case: Case, results: Results, check: Check) -> tuple[Case, 
     example = _describe_dispute(case.history, disputed)
     if by_times.valid != results.valid:
         reason = f"the history is {results.label} in the order of its lines, but {by_times.label} in the order of its times"
-        return case, withdraw_results(results, Reason("disputed-order", reason, example, ORDER_HINT))
+        return case, _void_all(results, Reason(DISPUTED_ORDER, reason, example, ORDER_HINT))
     sources = order.list_sources(len(case.history))
-    violations = list_violations(by_times)
+    violations = [anomaly for anomaly in by_times.anomalies if anomaly.type in by_times.broken and not anomaly.allowed]
     if violations and all(order.has_arbitrary_tie(sources[anomaly.ops].tolist()) for anomaly in violations):
         reason = "the times contradict the order of the lines, and are too coarse to confirm a violation"
         hint = "record finer times; if each line was written as it happened, add --order lines"
-        return case, withdraw_results(results, Reason("disputed-order", reason, example, hint))
+        return case, _void_all(results, Reason(DISPUTED_ORDER, reason, example, hint))
     if results.valid is True or _are_confirmed(results, by_times, order, sources):
         results.notes.append("the times of some lines contradict their order, but both orders give this verdict")
         return case, results
@@ -59,6 +60,17 @@ def sort_case(case: Case) -> Case:
     history = sort_by_time(case.history, order)
     history.note_interpretation(SORTED)
     return case._replace(history=history)
+
+
+def _void_all(results: Results, reason: Reason) -> Results:
+    """Return the results under a doubt that voids all findings. Only their notes and statistics remain."""
+    rulings = [*results.rulings, Doubt(DISPUTED_ORDER, reason, voids=(ALL,))]
+    undecided = {"valid": "unknown", "reason": reason.text(), "codes": [reason.code]}
+    checkers = {name: entry if name == STATS.name else dict(undecided) for name, entry in results.checkers.items()}
+    voided = Results(results.schema, results.path, decide(rulings).valid, checkers=checkers, rulings=rulings)
+    voided.expected, voided.notes = results.expected, results.notes
+    voided.set_reasons(reason)
+    return voided
 
 
 def _are_confirmed(by_lines: Results, by_times: Results, order: TimeOrder, sources: Ints) -> bool:

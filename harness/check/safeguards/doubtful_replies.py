@@ -1,4 +1,4 @@
-"""Brings acknowledgements that look like errors into the verdict.
+"""Tells which violations rest on acknowledgements that look like errors.
 
 A client stores such a reply in its completion's `ext`. The history is then checked again as if the outcome of those writes were unknown. A
 violation that disappears is one only if they really succeeded.
@@ -16,6 +16,7 @@ from splitbrain.harness.check.interface.protocol import Checker
 from splitbrain.harness.check.jobs.budget import Job, run_jobs
 from splitbrain.harness.check.jobs.case import Case, CheckRequest, is_builtin_check
 from splitbrain.harness.check.witnesses.verify import check_conforming
+from splitbrain.harness.core.checker_rulings import list_violations
 from splitbrain.harness.core.op import DOUBTFUL_REPLY, INFO, MISSING_ID, OK, Op
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Verdict
@@ -23,20 +24,24 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.history.keys import has_named_key
 
 
-def weigh_doubtful_replies(case: Case, request: CheckRequest, checkers: Mapping[str, Checker], verdicts: Mapping[str, Verdict]) -> None:
-    """Set `rests_on` of the violations that such replies may explain."""
+def weigh_doubtful_replies(
+    case: Case, request: CheckRequest, checkers: Mapping[str, Checker], invalid: Mapping[str, Verdict]
+) -> list[Anomaly]:
+    """Set `rests_on` of the violations that such replies may explain. Return further examples, if they may explain all reported ones."""
     doubtful = _find_doubtful(case.history)
     if not doubtful:
-        return
+        return []
     cautious = History(case.history.ops, case.history.header)
     cautious.replace_ops([replace(op, type=INFO) for op in doubtful])
     jobs = []
     for spec in case.clients_only().specs:
-        if verdicts[spec.name].valid is False:
+        if spec.name in invalid:
             judge = partial(check_conforming, checkers[spec.name], cautious, case.context)
             jobs.append(Job(spec.name, judge, is_builtin_check(checkers[spec.name], spec, request)))
+    further = []
     for name, second in run_jobs(jobs, *request.budget).items():
-        _mark_explained(verdicts[name], _list_violations(second), doubtful)
+        further += _mark_explained(invalid[name], list_violations(second), doubtful)
+    return further
 
 
 def describe_doubtful_replies(history: History) -> list[str]:
@@ -65,19 +70,13 @@ def _find_doubtful(history: History, mark: str = DOUBTFUL_REPLY, outcome: str = 
     return [op for op in history.ops if op.type == outcome and isinstance(op.ext, dict) and mark in op.ext]
 
 
-def _list_violations(verdict: Verdict) -> list[Anomaly]:
-    if verdict.valid is not False:
-        return []
-    return [each for each in verdict.anomalies if not each.allowed and each.type in (verdict.broken or [each.type])]
-
-
 def _get_key(op: Op) -> Any:
     return op.value["key"] if has_named_key(op.value) else None
 
 
-def _mark_explained(verdict: Verdict, remaining: Sequence[Anomaly], doubtful: Sequence[Op]) -> None:
+def _mark_explained(verdict: Verdict, remaining: Sequence[Anomaly], doubtful: Sequence[Op]) -> list[Anomaly]:
     """Mark the violations on keys with a doubtful write, unless the second check has found one there too."""
-    violations = _list_violations(verdict)
+    violations = list_violations(verdict)
     assumption = ""  # the same for all, since each answer may have its own id
     for anomaly in violations:
         on_key = [op for op in doubtful if _get_key(op) == anomaly.key]
@@ -88,5 +87,6 @@ def _mark_explained(verdict: Verdict, remaining: Sequence[Anomaly], doubtful: Se
         assumption = assumption or f"assumes that an answer such as {reply} acknowledges a write"
         anomaly.rests_on = [*anomaly.rests_on, assumption]
     # A verdict keeps only some examples. If all of those are doubtful, it must still show that another is not.
-    if all(anomaly.rests_on for anomaly in violations):
-        verdict.anomalies = [*verdict.anomalies, *(each for each in remaining[:1] if all(each.key != other.key for other in violations))]
+    if not all(anomaly.rests_on for anomaly in violations):
+        return []
+    return [each for each in remaining[:1] if all(each.key != other.key for other in violations)]

@@ -8,9 +8,9 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
-from splitbrain.harness.check.checking import make_checker
 from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.jobs.checker_options import make_checker
 from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.compiled.policy import NotCompiled, run_without_compiling
 from splitbrain.harness.core.op import OK

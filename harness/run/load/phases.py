@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.check.safeguards.stray_load import STRAY_LOAD
+from splitbrain.harness.check.rules.stray_load import STRAY_LOAD
 from splitbrain.harness.core.op import INVOKE, NEMESIS, Op
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.points import TRACER_LOST

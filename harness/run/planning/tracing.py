@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.check.safeguards.tracing_harm import find_refused_sudo
+from splitbrain.harness.check.rules.tracing_harm import find_refused_sudo
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.points import MIN_PLACES_LIMIT_S, PLACES, TRACED_START_FAILED

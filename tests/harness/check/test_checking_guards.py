@@ -5,22 +5,23 @@ from unittest.mock import ANY, MagicMock
 
 import pytest
 
-from splitbrain.harness.check import checking, crash_sweep
-from splitbrain.harness.check.checking import check_case, check_path, check_run, make_checker, read_and_check
+from splitbrain.harness.check import checking, collecting, crash_sweep
+from splitbrain.harness.check.checking import check_case, check_path, check_run, read_and_check
+from splitbrain.harness.check.explaining import histories, runs
+from splitbrain.harness.check.explanations import run_settings
 from splitbrain.harness.check.explanations.run_facts import ERROR_FILE
 from splitbrain.harness.check.interface.protocol import CheckContext, Phase, known_models
 from splitbrain.harness.check.interface.signature import INTEGER, Operation, Signature
+from splitbrain.harness.check.jobs import checker_options
 from splitbrain.harness.check.jobs.case import Budget, Case, CheckRequest
-from splitbrain.harness.check.known import known_findings
-from splitbrain.harness.check.losses import fault_costs
-from splitbrain.harness.check.remedies import fixes
+from splitbrain.harness.check.jobs.checker_options import make_checker
+from splitbrain.harness.check.rules import nothing_observed
 from splitbrain.harness.core import registry
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Reason, Verdict
 from splitbrain.harness.history.history import History
-from splitbrain.harness.store import plan as plans
 from splitbrain.harness.store.kinds import CRASH_SWEEP
 from splitbrain.harness.store.plan import Plan
 
@@ -49,16 +50,14 @@ class Bench:
         self.folder, self.classes, self.batches, self.steps = folder, {}, [], MagicMock()
         self.plan = Plan("store", time_limit=10)
         monkeypatch.setattr(registry, "find", lambda group, name: {"checkers": self.classes}[group][name])
-        monkeypatch.setattr(checking, "get_options", lambda cls: getattr(cls, "options", {}))
-        monkeypatch.setattr(checking, "run_jobs", self.run_jobs)
-        monkeypatch.setattr(plans, "read_plan", lambda path: {folder / "plan.toml": self.plan}[path])
-        monkeypatch.setattr(known_findings, "summarize_settings", lambda plan: {"target": plan.target})
+        monkeypatch.setattr(checker_options, "get_options", lambda cls: getattr(cls, "options", {}))
+        monkeypatch.setattr(collecting, "run_jobs", self.run_jobs)
+        monkeypatch.setattr(histories, "run_jobs", self.run_jobs)
+        monkeypatch.setattr(runs, "read_plan", lambda path: {folder / "plan.toml": self.plan}[path])
+        monkeypatch.setattr(run_settings, "summarize_settings", lambda plan: {"target": plan.target})
         explaining = {
-            checking: """annotate_assumptions add_user_rules add_user_reports annotate_failed_writes describe_guess note_missing_overlap
-                annotate_causes add_run_facts add_inside_gaps annotate_statements""",
-            fault_costs: "add_fault_costs",
-            fixes: "select_fixes",
-            known_findings: "match_known_finding",
+            histories: "annotate_assumptions add_user_rules add_user_reports annotate_failed_writes describe_guess note_missing_overlap",
+            runs: "annotate_causes add_run_facts add_inside_gaps annotate_statements add_fault_costs select_fixes match_known_finding",
         }
         for module, names in explaining.items():
             for name in names.split():
@@ -110,7 +109,7 @@ def test_a_checker_that_only_informs_has_a_short_limit_and_keeps_only_its_facts(
 
 @pytest.mark.parametrize(("max_lines", "is_run", "is_small"), [(2, False, True), (1, False, False), (2, True, False)])
 def test_only_a_small_file_is_counted_without_a_child_and_needs_no_shared_data(bench, monkeypatch, max_lines, is_run, is_small):
-    monkeypatch.setattr(checking, "MAX_SMALL_HISTORY_LINES", max_lines)
+    monkeypatch.setattr(collecting, "MAX_SMALL_HISTORY_LINES", max_lines)
     warmed = []
     results = bench.check(bench.add("stats"), bench.add("set", warm=warmed.append), is_run=is_run)
     assert [name for name, _ in bench.batches[0][0]] == (["set"] if is_small else ["stats", "set"])
@@ -152,7 +151,7 @@ def test_a_violation_stands_although_nothing_was_observed(bench):
     ],
 )
 def test_a_file_that_does_not_fit_is_not_checked_and_may_look_like_another_model(bench, monkeypatch, inferred, fields, is_suggested):
-    monkeypatch.setattr(checking, "infer_model", lambda history: inferred if history is bench.case.history else None)
+    monkeypatch.setattr(collecting, "infer_model", lambda history: inferred if history is bench.case.history else None)
     signature = Signature({"add": Operation(INTEGER)})
     results = bench.check(*(bench.add(name, lose(), name == "lag", signature=signature) for name in ("lag", "set", "sum")), **fields)
     codes = ["malformed-history", *["other-model"] * is_suggested]
@@ -223,8 +222,8 @@ def test_each_explaining_step_gets_the_case_and_its_results(bench, consistency):
 
 
 def test_the_first_event_of_each_kind_describes_a_run(bench, monkeypatch):
-    monkeypatch.setattr(checking, "read_node_labels", lambda events: {"n1": f"{len(events)} events"})
-    monkeypatch.setattr(checking, "read_services", lambda events: {"db": f"{len(events)} events"})
+    monkeypatch.setattr(run_settings, "read_node_labels", lambda events: {"n1": f"{len(events)} events"})
+    monkeypatch.setattr(run_settings, "read_services", lambda events: {"db": f"{len(events)} events"})
     results = bench.check_run(
         {"event": "convergence", "seconds": 1},
         {"event": "convergence", "seconds": 2},
@@ -280,9 +279,8 @@ def test_a_run_that_ended_over_a_second_early_is_given_with_its_real_length(benc
 )
 def test_an_unfinished_run_that_left_an_error_is_not_valid(bench, monkeypatch, verdict, unfinished, has_error, valid):
     monkeypatch.setattr(CheckContext, "unfinished", unfinished)
-    bench.steps.add_run_facts.side_effect = lambda results, events, folder, polls: setattr(results, "cut_short", "the disk is full")
     if has_error:
-        (bench.folder / ERROR_FILE).touch()
+        (bench.folder / ERROR_FILE).write_text("the disk is full")
     results = bench.check_run(verdict=verdict)
     assert results.valid == valid
     assert (Reason("cut-short", "the run was cut short", "the disk is full") in results.reasons) is (valid == "unknown")
@@ -302,7 +300,7 @@ def test_a_note_says_on_request_which_path_the_check_took(bench, monkeypatch, ro
     history = build(WRITE)
     history.route, history.txns = route, "arrays" if has_arrays else None
     monkeypatch.setattr(History, "is_decoded", decoded == "before")
-    monkeypatch.setattr(checking, "has_observations", lambda *arguments, **options: True)
+    monkeypatch.setattr(nothing_observed, "has_observations", lambda *arguments, **options: True)
 
     def check(checker, history, context):
         monkeypatch.setattr(History, "is_decoded", decoded != "never")

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.check import checking
+from splitbrain.harness.check import checking, collecting
 from splitbrain.harness.check.interface.observed import has_observations
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.check.scenarios.judge import Judge
@@ -124,7 +124,7 @@ def test_a_refused_request_is_raced_however_the_other_spells_its_table(table, is
 
 @pytest.mark.parametrize(("has_error", "is_finished", "valid"), [(True, False, "unknown"), (False, False, True), (True, True, True)])
 def test_a_run_that_an_error_ended_before_its_final_reads_is_not_valid(tmp_path, monkeypatch, has_error, is_finished, valid):
-    monkeypatch.setattr(checking, "run_jobs", lambda jobs, *limits, **options: {job.name: Verdict(True) for job in jobs})
+    monkeypatch.setattr(collecting, "run_jobs", lambda jobs, *limits, **options: {job.name: Verdict(True) for job in jobs})
     script = RunBuilder("register").op(5, 0, "write", keyed(1)).op(7, 1, "read", keyed(None), keyed(1))
     script.phases = {"healthy": 0, "fault": 2, **({"final": 6} if is_finished else {}), "down": 8, "end": 9}
     folder = script.write(tmp_path / "run")

@@ -5,7 +5,6 @@ from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
-from splitbrain.harness.check.safeguards.discarded_data import withdraw_after_discard
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.clusters.docker.copies.recreation import CopyContainers
 from splitbrain.harness.clusters.docker.copies.successors import Successor
@@ -20,6 +19,7 @@ from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.nemeses.membership import Membership
 from splitbrain.nemeses.shared.container_change import ContainerChange
 from splitbrain.targets.etcd.container_members import ContainerMembers, change_setting
+from testkit.harness.decisions import decide_on
 
 SECOND = 10**9
 
@@ -30,7 +30,7 @@ def changed(node, change, basis="none"):
 
 def judge_crash(events, at_s=20, nodes=("n1", "n2", "n3")):
     verdict = Verdict(False, anomalies=[Anomaly("unexpected-exit", "", witness={"time": at_s * SECOND})])
-    return withdraw_after_discard({"exit": verdict}, None, [{"event": "nodes", "nodes": nodes, "serving": nodes}, *events])["exit"].valid
+    return decide_on({"exit": verdict}, [{"event": "nodes", "nodes": nodes, "serving": nodes}, *events]).valid
 
 
 @pytest.mark.parametrize("change", ["added", "removed", "emptied", "failed"])

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.check import checking
+from splitbrain.harness.check.explaining import runs
 from splitbrain.harness.check.jobs.case import CheckRequest, read_case
 from splitbrain.harness.report import panel, text, violations
 from splitbrain.harness.report.page import plots
@@ -105,7 +106,7 @@ def test_a_line_of_the_summary_that_fails_leaves_the_verdict(run, capsys, monkey
 
 
 def test_a_search_for_causes_that_fails_leaves_the_verdict(run, capsys, monkeypatch):
-    monkeypatch.setattr(checking, "annotate_causes", fail)
+    monkeypatch.setattr(runs, "annotate_causes", fail)
     code, out, _ = run_cli(capsys, "check", run)
     assert code == 1 and LOST in out and "the search for causes failed: ValueError: out of ink" in get_verdict_line(out, "warning")
 

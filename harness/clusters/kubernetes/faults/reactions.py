@@ -1,7 +1,7 @@
 """Turns what Kubernetes does to the pods under test into events of the run, and decides who is to blame for an exit.
 
 kubernetes       {"node", "reason", "says"}: a failed probe, a restart, a back-off, a new pod; the report shows these on its time axis
-data-discarded   {"node", "says"}: the node lost its files, so later anomalies prove nothing (`harness/check/safeguards/discarded_data.py`)
+data-discarded   {"node", "says"}: the node lost its files, so later anomalies prove nothing (`harness/check/rules/discarded_data.py`)
 exit-by-others   the kubelet or a controller ended the container, which is not a finding
 unexpected-exit  the container ended by itself
 """

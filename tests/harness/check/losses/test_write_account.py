@@ -234,4 +234,4 @@ def test_a_dequeue_of_unknown_outcome_leaves_one_missing_element_undecided():
 def test_no_loss_is_accepted_while_a_key_is_unread(tmp_path):
     run = RUNS["lists"](5, (LOST,))
     run.add_call(2, 2.1, 900, "txn", [["append", "unread", 1]], "n1")
-    assert check(run, tmp_path, max_loss=4).checkers["list-append"]["codes"] == ["loss-undecided"]
+    assert check(run, tmp_path, max_loss=4).checkers["list-append"]["codes"] == ["loss-undecided", "no-final-read"]

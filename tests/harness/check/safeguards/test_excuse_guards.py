@@ -6,16 +6,17 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.check.checking import check_path
-from splitbrain.harness.check.explanations.run_failures import CRASHED, HOOK_FAILED, discard_if_tracer_lost, note_failures
+from splitbrain.harness.check.explanations.run_failures import CRASHED, HOOK_FAILED, note_failures
+from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import STATS, CheckRequest
-from splitbrain.harness.check.safeguards.discarded_data import DATA_DISCARDED, REPORT_DELAY_NS, withdraw_after_discard
-from splitbrain.harness.check.safeguards.doubts import withdraw_if_in_doubt
+from splitbrain.harness.check.rules.discarded_data import DATA_DISCARDED, REPORT_DELAY_NS
 from splitbrain.harness.check.witnesses import verify
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.points import TRACER_LOST
+from splitbrain.harness.core.rulings import decide
 from splitbrain.harness.core.verdict import CUT_SHORT, Anomaly, Verdict
 from splitbrain.harness.history.history import History
-from splitbrain.harness.store.results import combine_verdicts
+from testkit.harness.decisions import decide_on
 
 SECOND = 10**9
 HISTORY = History(
@@ -46,7 +47,7 @@ def discard_at(time):
 
 
 def judge(verdict, *events):
-    return withdraw_after_discard({"register": verdict}, HISTORY, events)["register"]
+    return decide_on({"register": verdict}, events, history=HISTORY)
 
 
 @pytest.mark.parametrize(
@@ -61,10 +62,10 @@ def judge(verdict, *events):
 )
 def test_an_anomaly_stands_only_if_it_was_complete_before_the_data_was_discarded(anomaly, end):
     verdict = make_invalid(anomaly)
-    assert judge(verdict, discard_at(end + 1)) is verdict
+    assert judge(verdict, discard_at(end + 1)).anomalies == [anomaly]
     withdrawn = judge(verdict, discard_at(end))
     assert (withdrawn.valid, list_codes(withdrawn), withdrawn.anomalies) == ("unknown", [DATA_DISCARDED], [])
-    assert withdrawn.facts == verdict.facts
+    assert [finding.reason.code for finding in decide(withdrawn.rulings).voided] == [anomaly.type]
 
 
 @pytest.mark.parametrize("anomaly", [Anomaly("stale", "never completed", [6]), Anomaly("lost", "without a time")])
@@ -98,15 +99,16 @@ def test_the_first_discard_counts_and_is_named():
 def test_data_that_the_system_drops_by_design_excuses_even_early_anomalies(explains_loss, valid, codes):
     event = {"event": "figures", "time": 99 * SECOND, "node": "n1", "figures": {"explains_loss": explains_loss, "warning": "evicted keys"}}
     verdict = judge(make_invalid(EARLY), event)
-    assert (verdict.valid, list_codes(verdict), verdict.facts) == (valid, codes, {"reads": 3})
+    assert (verdict.valid, list_codes(verdict)) == (valid, codes)
     assert verdict.reason == ("what was found (stale) proves nothing: n1 evicted keys" if explains_loss else "")
     assert judge(Verdict(True), event).valid is True
 
 
-def test_dropped_data_does_not_excuse_a_node_that_is_not_ready():
+@pytest.mark.parametrize("name", ["not-recovered", "unexpected-exit"])
+def test_dropped_data_excuses_neither_a_crash_nor_a_node_that_is_not_ready(name):
     event = {"event": "figures", "time": 0, "node": "n1", "figures": {"explains_loss": True, "warning": "did not say"}}
-    verdicts = withdraw_after_discard(dict.fromkeys(("not-recovered", "set"), make_invalid(EARLY)), History([]), [event])
-    assert {name: verdict.valid for name, verdict in verdicts.items()} == {"not-recovered": False, "set": "unknown"}
+    results = decide_on({name: make_invalid(Anomaly(name, "it is down")), "set": make_invalid(EARLY)}, [event])
+    assert (results.valid, results.broken, results.checkers["set"]["valid"]) == (False, [name], "unknown")
 
 
 @pytest.mark.parametrize(
@@ -120,8 +122,9 @@ def test_dropped_data_does_not_excuse_a_node_that_is_not_ready():
     ],
 )
 def test_a_run_that_was_cut_short_is_never_valid_but_keeps_its_violations(before, event, after, notes):
-    results = combine_verdicts("run", {"register": Verdict(before, holds=["sequential"])}, "", [])
-    note_failures(results, [{"event": "phase", "says": "load", "cut_short": True}, {**event, "says": "it broke"}])
+    events = [{"event": "phase", "phase": "load", "says": "load", "cut_short": True}, {**event, "says": "it broke"}]
+    results = decide_on({"register": Verdict(before, holds=["sequential"])}, events)
+    note_failures(results, events)
     assert (results.valid, results.notes) == (after, notes)
     if after == "unknown":
         assert (results.reasons[0].code, results.reasons[0].detail, results.holds) == (CUT_SHORT, "it broke", [])
@@ -130,17 +133,17 @@ def test_a_run_that_was_cut_short_is_never_valid_but_keeps_its_violations(before
 @pytest.mark.parametrize("verdict", [Verdict(True), make_invalid(EARLY)])
 def test_no_verdict_survives_the_loss_of_the_tracer(verdict):
     verdicts = {"register": verdict}
-    assert discard_if_tracer_lost(verdicts, [{"event": "phase"}]) == verdicts
-    (left,) = discard_if_tracer_lost(verdicts, [{"event": TRACER_LOST, "says": "the tracer died"}]).values()
-    assert (left.valid, list_codes(left)) == ("unknown", [TRACER_LOST])
+    assert decide_on(verdicts, [{"event": "restarted"}]).valid is verdict.valid
+    results = decide_on(verdicts, [{"event": TRACER_LOST, "says": "the tracer died"}])
+    assert (results.valid, list_codes(results), results.anomalies) == ("unknown", [TRACER_LOST], [])
 
 
 def doubt(verdict, is_printed=False, unprinted="", unsettled=()):
     """Return the results for a file with this verdict. `unprinted` names the fields that its checker misses in a printed history."""
     verdicts = {"register": verdict, STATS.name: Verdict(True)}
     checkers = {STATS.name: object(), "register": SimpleNamespace(name_unprinted=lambda history, verdict: unprinted)}
-    case = SimpleNamespace(history=SimpleNamespace(is_printed=is_printed), unsettled_keys=unsettled)
-    return withdraw_if_in_doubt(case, combine_verdicts("file", verdicts, "", []), checkers, verdicts)
+    history = SimpleNamespace(is_printed=is_printed)
+    return decide_on(verdicts, history=history, context=CheckContext(), checkers=checkers, unsettled_keys=unsettled)
 
 
 @pytest.mark.parametrize("verdict", [Verdict(True), make_invalid(EARLY)])

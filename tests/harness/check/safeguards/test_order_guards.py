@@ -4,16 +4,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.check.explanations.run_failures import discard_if_tracer_lost, note_failures
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.safeguards.both_orders import confirm_by_times, sort_case
-from splitbrain.harness.check.safeguards.discarded_data import withdraw_after_discard
-from splitbrain.harness.check.safeguards.doubts import withdraw_if_in_doubt, withdraw_results
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly, Reason, Verdict
+from splitbrain.harness.core.rulings import decide
+from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
-from splitbrain.harness.store.results import Results, combine_verdicts
+from splitbrain.harness.store.results import combine_verdicts
+from testkit.harness.decisions import decide_on
 
 
 def make_case(*spans):
@@ -88,25 +87,25 @@ def test_only_a_history_that_is_out_of_order_is_sorted():
     ]
 
 
-def test_withdrawn_results_keep_only_their_path_model_notes_and_statistics():
-    results, reason = judge(False, [0]), Reason("a-code", "it is in doubt")
-    results.notes = ["a note"]
-    checkers = {"register": {"valid": "unknown", "reason": "it is in doubt", "codes": ["a-code"]}, "stats": {"valid": True}}
-    kept = {"checkers": checkers, "expected": "linearizable", "notes": ["a note"], "reasons": [reason]}
-    assert withdraw_results(results, reason) == Results(SCHEMA_VERSION, "file", "unknown", "it is in doubt", **kept)
+def test_withdrawn_results_keep_only_their_path_model_notes_statistics_and_rulings():
+    by_lines = judge(False, [0])
+    by_lines.notes = ["a note"]
+    results = confirm(SWAPPED, by_lines, judge(True))[1]
+    undecided = {"valid": "unknown", "reason": results.reason, "codes": ["disputed-order"]}
+    assert results.checkers == {"register": undecided, "stats": {"valid": True}}
+    assert (results.path, results.expected, results.notes) == ("file", "linearizable", ["a note"])
+    assert (results.anomalies, results.counts, results.broken) == ([], {}, [])
+    assert list(decide(results.rulings).voided) == by_lines.rulings
 
 
 def test_each_doubt_about_a_file_says_what_to_do():
-    case = SimpleNamespace(history=SimpleNamespace(is_printed=True), unsettled_keys=[None])
-    checker = SimpleNamespace(name_unprinted=lambda history, verdict: verdict if history is case.history else "")
+    checker = SimpleNamespace(name_unprinted=lambda history, verdict: ":final?")
+    printed = decide_on({"set": Verdict(True)}, history=SimpleNamespace(is_printed=True), context=CheckContext(), checkers={"set": checker})
     lacking = "this file lacks :final?, on which the verdict depends"
-    assert withdraw_if_in_doubt(case, judge(True), {"set": checker}, {"set": ":final?"}).reasons == [
-        Reason("missing-fields", lacking, hint="check the run's history.edn or test.jepsen")
-    ]
+    assert printed.reasons == [Reason("missing-fields", lacking, hint="check the run's history.edn or test.jepsen")]
     reset = "an init has an unknown outcome, so it may have reset its object later and caused what looks like a violation"
-    assert withdraw_if_in_doubt(case, judge(False, [0]), {}, {}).reasons == [
-        Reason("ambiguous-history", reset, hint="if init never removes data, add --skip init")
-    ]
+    unsettled = decide_on({"set": Verdict(False, anomalies=[Anomaly("stale", "")])}, unsettled_keys=[None])
+    assert unsettled.reasons == [Reason("ambiguous-history", reset, hint="if init never removes data, add --skip init")]
 
 
 @pytest.mark.parametrize(
@@ -114,21 +113,19 @@ def test_each_doubt_about_a_file_says_what_to_do():
 )
 def test_discarded_data_names_what_it_may_explain(fields, found):
     event = {"event": "data-discarded", "time": 1_240_000_000, "says": "n1 lost its emptyDir"}
-    assert withdraw_after_discard({"set": Verdict(False, facts={"ops": 1}, **fields)}, History([]), [event]) == {
-        "set": Verdict.unknown(
+    assert decide_on({"set": Verdict(False, **fields)}, [event]).reasons == [
+        Reason(
             "data-discarded",
             f"the cluster discarded data, which may explain what was found later ({found})",
             "n1 lost its emptyDir (at 1.2 s)",
             "put the data on a persistent volume, or use no fault that ends a container",
-            facts={"ops": 1},
         )
-    }
+    ]
 
 
 def test_each_failure_of_the_run_itself_is_given_in_full():
-    assert discard_if_tracer_lost({}, [{"event": "tracer-lost", "says": "it died"}]) == {
-        "coverage": Verdict.unknown("tracer-lost", "it died, which broke the nodes", "the history says nothing about the system")
-    }
-    note_failures(results := judge(True), [{"event": "hook-failed"}, {"event": "crashed", "says": "no disk", "cut_short": True}])
-    no_violation = Reason("no-violation", "what was recorded shows no violation")
-    assert (results.notes, results.reasons) == ([""], [Reason("cut-short", "the run was cut short", "no disk"), no_violation])
+    events = [{"event": "tracer-lost", "says": "it died"}, {"event": "crashed", "says": "no disk", "cut_short": True}]
+    assert decide_on({"set": Verdict(True)}, events).reasons == [
+        Reason("cut-short", "the run was cut short", "no disk"),
+        Reason("tracer-lost", "it died, which broke the nodes", "the history says nothing about the system"),
+    ]

@@ -3,10 +3,10 @@
 import pytest
 
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.check.safeguards.tracing_harm import discard_if_tracing_harmed
 from splitbrain.harness.core.protocols.points import TRACED
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.store.logs import STAMP_LENGTH, RunLogs, ServiceLines
+from testkit.harness.decisions import decide_on
 
 SUDO = 'sudo: The "no new privileges" flag is set, which prevents sudo from running as root.'
 EINTR = "could not fsync: Interrupted system call"
@@ -31,5 +31,4 @@ def test_an_exit_is_a_finding_unless_tracing_explains_it(tmp_path, line, second,
     if is_traced:
         events.insert(1, {"event": TRACED, "time": 1})
     context = CheckContext(events=events, logs=RunLogs(tmp_path), service_lines=ServiceLines(tmp_path, events))
-    (verdict,) = discard_if_tracing_harmed({"exits": Verdict(False)}, context).values()
-    assert verdict.valid == valid
+    assert decide_on({"exits": Verdict(False)}, context=context).valid == valid

@@ -8,7 +8,6 @@ import threading
 
 import pytest
 
-from splitbrain.harness.check.safeguards.discarded_data import withdraw_after_discard
 from splitbrain.harness.clusters.kubernetes.declared import list_secret_values
 from splitbrain.harness.clusters.kubernetes.faults.agent_pod import NODE_PROGRAMS
 from splitbrain.harness.clusters.kubernetes.faults.members import Member, find_successor
@@ -24,6 +23,7 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.report.panel import RunData
 from splitbrain.harness.report.panels.kubernetes import panel
 from splitbrain.harness.store.results import Results
+from testkit.harness.decisions import decide_on
 from tests.harness.mock_pods import CLAIM, CONFIG, EMPTY, make_pod
 
 SECOND = 10**9
@@ -132,10 +132,10 @@ def test_a_violation_counts_only_if_it_precedes_discarded_data(anomaly, valid):
         [Op(i, at * SECOND, 0, kind, "read") for i, (at, kind) in enumerate([(1, "invoke"), (2, "ok"), (3, "invoke"), (12, "ok")])]
     )
     verdicts = {"main": Verdict(False, anomalies=[anomaly], counts={anomaly.type: 1}), "other": Verdict(True)}
-    assert withdraw_after_discard(verdicts, history, []) == verdicts
-    after = withdraw_after_discard(verdicts, history, [{"event": "data-discarded", "time": 10 * SECOND, "says": "n1 lost its emptyDir"}])
-    assert (after["main"].valid, after["other"].valid) == (valid, True)
-    assert valid is False or ("n1 lost its emptyDir" in after["main"].reason and anomaly.type in after["main"].reason)
+    assert decide_on(verdicts, history=history).valid is False
+    after = decide_on(verdicts, [{"event": "data-discarded", "time": 10 * SECOND, "says": "n1 lost its emptyDir"}], history=history)
+    assert (after.valid, after.checkers["main"]["valid"], after.checkers["other"]["valid"]) == (valid, valid, True)
+    assert valid is False or ("n1 lost its emptyDir" in after.reason and anomaly.type in after.reason)
 
 
 def test_panel_lists_reactions_as_text():

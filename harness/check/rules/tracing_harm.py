@@ -1,4 +1,4 @@
-"""Recognises in the nodes' logs the two failures that the tracer's filter can cause, so that neither becomes a finding.
+"""Keeps what the tracer has caused from becoming a finding: by its death, or by two failures of its filter that the nodes' logs show.
 
 In a container the filter needs `no_new_privs`, with which `sudo` refuses to work. And a signal can interrupt a call that waits for the
 tracer, although a call on a local disk never fails with EINTR.
@@ -7,33 +7,41 @@ tracer, although a call on a local disk never fails with EINTR.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.protocols.points import PLACES, TRACED
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.check.jobs.evidence import Evidence
+from splitbrain.harness.core.protocols.points import PLACES, TRACED, TRACER_LOST
+from splitbrain.harness.core.rulings import ALL, Doubt
+from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.store.logs import RunLogs, ServiceLines
 
 Events = Sequence[Mapping[str, Any]]
+HARMED = "harmed-by-tracing"
 REFUSED_SUDO = re.compile(r'sudo: (The "no new privileges" flag is set|effective uid is not 0)')
 INTERRUPTED_CALL = re.compile(r"[Ii]nterrupted system call|\bEINTR\b")
 AROUND_EXIT_NS, END_OF_LOG_NS = 2_000_000_000, 1 << 62
 
 
-def discard_if_tracing_harmed(verdicts: dict[str, Verdict], context: CheckContext) -> dict[str, Verdict]:
-    """Replace verdicts with a violation by an unknown one, if tracing may have caused it."""
+def doubt_lost_tracer(evidence: Evidence) -> Iterator[Doubt]:
+    """Yield a doubt if the tracer died. The nodes' writes and syncs then failed, which may explain any finding, even a crash."""
+    if lost := evidence.find_event(TRACER_LOST):
+        reason = Reason(TRACER_LOST, f"{lost.get('says')}, which broke the nodes", "the history says nothing about the system")
+        yield Doubt(TRACER_LOST, reason, voids=(ALL,))
+
+
+def doubt_harmful_tracing(evidence: Evidence) -> Iterator[Doubt]:
+    """Yield a doubt if there are findings, and tracing may have caused them."""
+    context = evidence.case.context
     lines = context.service_lines
-    if lines is None or not any(event["event"] == TRACED for event in context.events):
-        return verdicts
-    if all(verdict.valid is not False for verdict in verdicts.values()):
-        return verdicts
-    problem = _search_for_sudo(lines, context.logs) or _find_interrupted_call(lines, context.events)
-    if not problem:
-        return verdicts
-    detail = f"that may explain the violations; --nemesis default,-{PLACES} runs without tracing"
-    return {"coverage": Verdict.unknown("harmed-by-tracing", problem, detail)}
+    if lines is None or evidence.find_event(TRACED) is None:
+        return
+    if all(verdict.valid is not False for verdict in evidence.verdicts.values()):
+        return
+    if problem := _search_for_sudo(lines, context.logs) or _find_interrupted_call(lines, context.events):
+        detail = f"that may explain the violations; --nemesis default,-{PLACES} runs without tracing"
+        yield Doubt(HARMED, Reason(HARMED, problem, detail), voids=(ALL,))
 
 
 def find_refused_sudo(logs: Path, events: Events) -> str:

@@ -1,0 +1,92 @@
+"""Lists the further explanations of a verdict on a run: what it tested, and what happened when its anomalies arose.
+
+Later steps read what earlier ones have added.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from splitbrain.harness.check.explaining.step import Explanation
+from splitbrain.harness.check.explanations.behind import explain_application
+from splitbrain.harness.check.explanations.circumstances import annotate_causes
+from splitbrain.harness.check.explanations.row_anomalies import explain_row_anomalies
+from splitbrain.harness.check.explanations.run_facts import add_run_facts
+from splitbrain.harness.check.explanations.run_failures import note_failures
+from splitbrain.harness.check.explanations.run_settings import add_event_summary, add_settings
+from splitbrain.harness.check.explanations.statements import annotate_statements
+from splitbrain.harness.check.explanations.unreached import list_unreached
+from splitbrain.harness.check.interface.inside import add_inside_gaps
+from splitbrain.harness.check.jobs.evidence import Evidence
+from splitbrain.harness.check.known.known_findings import match_known_finding
+from splitbrain.harness.check.losses.fault_costs import add_fault_costs
+from splitbrain.harness.check.remedies.addresses import add_address_fixes
+from splitbrain.harness.check.remedies.failovers import add_failover_advice
+from splitbrain.harness.check.remedies.fixes import select_fixes
+from splitbrain.harness.check.remedies.volumes import add_volume_fixes
+from splitbrain.harness.check.restarts.applied_change import explain_applied_change
+from splitbrain.harness.check.restarts.left_down import add_left_down
+from splitbrain.harness.check.restarts.stays_down import explain_reboots
+from splitbrain.harness.check.safeguards.doubtful_replies import describe_doubtful_replies
+from splitbrain.harness.store.plan import Plan, read_plan
+from splitbrain.harness.store.results import Results
+
+
+def _read_own_plan(evidence: Evidence) -> Plan:
+    return read_plan(Path(evidence.case.path, "plan.toml"))
+
+
+def _add_causes(evidence: Evidence, results: Results) -> None:
+    case = evidence.case
+    annotate_causes(case.timeline, case.context.nodes, results, Path(case.path, "logs"))
+
+
+def _add_facts(evidence: Evidence, results: Results) -> None:
+    case = evidence.case
+    if doubts := describe_doubtful_replies(case.history):
+        results.tested["doubts"] = doubts
+    add_run_facts(results, evidence.events, Path(case.path), case.timeline.polls)  # reads `example`, and extends `tested`
+    add_inside_gaps(results)
+
+
+def _add_fixes(evidence: Evidence, results: Results) -> None:
+    results.fixes = select_fixes(evidence.case, results)
+    add_volume_fixes(evidence.events, results)
+    add_address_fixes(evidence.events, results)
+
+
+def _add_restarts(evidence: Evidence, results: Results) -> None:
+    add_left_down(results, evidence.case.context, evidence.case.timeline)
+    explain_reboots(results, evidence.case.context)
+
+
+def _add_known_finding(evidence: Evidence, results: Results) -> None:
+    if results.valid is False:
+        results.known = match_known_finding(_read_own_plan(evidence), results)  # it drops one that contradicts the fixes
+
+
+def _add_unreached(evidence: Evidence, results: Results) -> None:
+    results.unreached = list_unreached(results, evidence.case.timeline, Path(evidence.case.path, "logs"))
+
+
+EXPLANATIONS = [
+    Explanation("the list of the run's own failures", lambda evidence, results: note_failures(results, evidence.events)),
+    Explanation("the summary of the events", lambda evidence, results: add_event_summary(results, evidence.events)),
+    Explanation("the search for causes", _add_causes),
+    Explanation("the summary of the settings", lambda evidence, results: add_settings(results, evidence, _read_own_plan(evidence))),
+    Explanation("the summary of the events", _add_facts),
+    Explanation("the table of fault costs", lambda evidence, results: add_fault_costs(evidence.case, results)),
+    Explanation(
+        "the comparison with the database", lambda evidence, results: explain_application(evidence.case.history, evidence.events, results)
+    ),
+    Explanation("the search for a fix", _add_fixes),
+    Explanation("the advice on failovers", lambda evidence, results: add_failover_advice(evidence.case, _read_own_plan(evidence), results)),
+    Explanation("the summary of the anomalies", lambda _, results: explain_row_anomalies(results)),
+    Explanation("the comparison with the restart policies", _add_restarts),
+    Explanation("the summary of the change", lambda evidence, results: explain_applied_change(results, evidence.events)),
+    Explanation("the comparison with known findings", _add_known_finding),
+    Explanation("the list of what was not reached", _add_unreached),
+    Explanation(
+        "the search for SQL statements", lambda evidence, results: annotate_statements(evidence.case.history, evidence.events, results)
+    ),
+]
