@@ -24,6 +24,7 @@ from splitbrain.harness.check.timeline.intervals import FaultInterval, format_fa
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
 from splitbrain.harness.core.overload import OVERLOAD_HINT, is_wait_spoiled
+from splitbrain.harness.core.protocols.full_disk import RESTART_EVENT, RESTART_REFUSED_EVENT
 from splitbrain.harness.core.service import STUCK_EVENT
 from splitbrain.harness.core.urls import URL_CLUSTER
 from splitbrain.harness.core.util.log_tail import LAST_LINE_MARKER
@@ -73,6 +74,9 @@ class NotRecovered:
             return Verdict(True)
         if any(event.get("event") == FINAL_CUT_EVENT for event in context.events):
             return Verdict.unknown("no-final-read", "the run was interrupted before it had checked the nodes and their data")
+        if refusal := next((event for event in context.events if event.get("event") == RESTART_REFUSED_EVENT), None):
+            headline = f"{', '.join(refusal['nodes'])} could not be restarted after the full disk, so a damaged file would not show"
+            return Verdict.unknown("recovery-undecided", headline, refusal["says"])
         if heal is None:
             return Verdict.unknown("not-healed", "the run ended before all faults were healed and every node was checked for recovery")
         if heal.type != OK:
@@ -87,17 +91,20 @@ def _describe_node(event: Mapping[str, Any], history: History, context: CheckCon
     fault = _find_breaking_fault(node, stuck.get("of"), history, context)
     if fault is not None:
         witness["after"] = format_fault_phrase(fault)
+    state, has_quote, _ = event["says"].partition(LAST_LINE_MARKER)
     if stuck:
         witness |= {"line": stuck["line"], "says": stuck["says"]}
-        after = f" after the {witness['after']}" if fault is not None else ""
-        return Anomaly("not-recovered", f"{node} never served again{after}: {stuck['says']}", witness=witness)
-    healed_s = max(0.0, event["time"] / 1e9 - event["waited_s"])
-    message = f"{node} did not recover within {event['waited_s']:g} s after all faults were healed ({healed_s:.1f} s into the run)"
-    if fault is not None:
-        message += f", and had not served since the {witness['after']}"
-    state, has_quote, _ = event["says"].partition(LAST_LINE_MARKER)
-    if has_quote and (reason := _find_crash_reason(node, history, context)):  # a crash report often ends with general advice
+    elif has_quote and (reason := _find_crash_reason(node, history, context)):  # a crash report often ends with general advice
         witness["says"] = f"{state}; at its last crash it{LOGGED_MARKER}{reason}"
+    if any(each.get("event") == RESTART_EVENT for each in context.events):  # all nodes served before that
+        message = f"{node} served again after the full disk, but not after the clean restart that followed"
+    elif stuck:
+        message = f"{node} never served again" + (f" after the {witness['after']}" if fault is not None else "")
+    else:
+        healed_s = max(0.0, event["time"] / 1e9 - event["waited_s"])
+        message = f"{node} did not recover within {event['waited_s']:g} s after all faults were healed ({healed_s:.1f} s into the run)"
+        if fault is not None:
+            message += f", and had not served since the {witness['after']}"
     return Anomaly("not-recovered", f"{message}: {witness['says']}", witness=witness)
 
 

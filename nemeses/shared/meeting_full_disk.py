@@ -43,7 +43,8 @@ class FullDiskMeeting:
         self.met: dict[str, str] = {}
 
     async def rehearse(self) -> str:
-        """Press while there is space. Return why that fails even then, or ""."""
+        """Age the files and press while there is space. Return why pressing fails even then, or ""."""
+        await self._try_on_all(self._actions.age, REQUEST_TIMEOUT_S)
         for log in self._logs.values():
             log.read()  # earlier lines are no evidence
         self._pids = {node: frozenset((await self._running.cluster.status(node)).pids) for node in self._nodes}
@@ -76,11 +77,14 @@ class FullDiskMeeting:
 
     async def resume(self) -> None:
         """Wait for, or repeat, the work that has failed. The run's own checks notice a server that still refuses."""
-        if self._actions.resume is None:
+        await self._try_on_all(self._actions.resume, RESUME_LIMIT_S)
+
+    async def _try_on_all(self, action: Action | None, limit_s: float) -> None:
+        if action is None:
             return
         for node in self._nodes:
             with contextlib.suppress(*REQUEST_ERRORS):
-                await self._call(self._actions.resume, node, RESUME_LIMIT_S)
+                await self._call(action, node, limit_s)
 
     def _list_unmet(self) -> list[str]:
         return [node for node in self._nodes if node not in self.met]

@@ -302,7 +302,7 @@ class Redis(Database):
 
     def full_disk_actions(self) -> FullDiskActions:
         """Return snapshots, for a server without an append-only file."""
-        return FullDiskActions(full_disk.write_to_disk, full_disk.repeat_snapshot)
+        return FullDiskActions(full_disk.write_to_disk, full_disk.repeat_snapshot, full_disk.rewrite_log, full_disk.save_unlogged_data)
 
     async def read_clock(self, access: Access) -> float | None:
         """Return the server's time."""

@@ -40,8 +40,10 @@ FIRST_VERSION_WITH_GAPS = 7
 GAP_AFTER_FULL_DISK = Risk(
     ("full-disk",),
     "a full disk can leave a gap in the append-only file, which Redis notices only at its next start, and then refuses to start",
-    "After a disk was full, run BGREWRITEAOF before any restart",
-    cost="somebody must notice the full disk in time, and the rewrite needs room for a second copy of the data",
+    "Set appendfsync always; until then, run BGREWRITEAOF after a disk was full, before any restart",
+    SYNC_EVERY_WRITE,
+    SYNC_COST,
+    Change("redis", ("appendfsync=always",)),
 )
 REPLICA_READS = Risk(
     ("replica-read",),

@@ -34,6 +34,7 @@ class Server:
     term       the latest election that it knows of
     log_term   that of the primary from which it has its log
     serves_at  when its start ends; None while it is down, or cannot start
+    was_full   its disk has been full
     moves      how often it has got a new address
     is_lost    the others do not know its address
     heard_at   when it last heard from a primary
@@ -51,6 +52,7 @@ class Server:
     leads: bool = False
     serves_at: float | None = 0.0
     is_stuck: bool = False
+    was_full: bool = False
     moves: int = 0
     is_lost: bool = False
     heard_at: float = 0.0

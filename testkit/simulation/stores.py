@@ -43,6 +43,8 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     has_volumes    False if its project has neither volumes nor restart policies
     steady_timers  a primary's timers are monotonic; otherwise they wait for a wall clock that has jumped back
     checks_space   a primary with a full disk refuses writes; otherwise it acknowledges and drops them
+    keeps_files    a full disk leaves a server's files intact; otherwise, once stopped, it only repeats STUCK_LINE
+    keeps_saving   a server whose disk was full saves its log again; otherwise it loses that when it is stopped
     obeys_skew     a clock fault reaches a server; otherwise it goes on reporting the true time
     needs_space    a server notices a full disk; otherwise it has preallocated all that it needs
 
@@ -78,6 +80,8 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     has_volumes: bool = True
     steady_timers: bool = True
     checks_space: bool = True
+    keeps_files: bool = True
+    keeps_saving: bool = True
     obeys_skew: bool = True
     needs_space: bool = True
 

@@ -11,7 +11,7 @@ from typing import Any
 from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of
 from splitbrain.harness.core.util import clock
 from testkit.simulation.replication import Shard
-from testkit.simulation.servers import CUT, DOWN, SKEWED, Conditions, Effect, Server, Write
+from testkit.simulation.servers import CUT, DOWN, FULL, SKEWED, Conditions, Effect, Server, Write
 from testkit.simulation.stores import START_S, Store
 from testkit.simulation.truth import LostWrite, Truth, update_periods
 
@@ -106,13 +106,22 @@ class World:
     def inject(self, fault: str, effect: Effect) -> None:
         """Put a fault into effect."""
         self.conditions.effects[fault] = effect
+        for node in effect.subjects if effect.kind == FULL else ():
+            self.servers[node].was_full = True
         for node in effect.subjects if effect.kind == DOWN else ():
             server = self.servers[node]
+            if server.was_full:
+                self._reveal_damage(server, fault)
             if server.leads:
                 self._led_before.add(node)
             server.leads, server.serves_at = False, None
         self._note_faults()
         self._observe()
+
+    def _reveal_damage(self, server: Server, fault: str) -> None:
+        server.is_stuck = server.is_stuck or not self.store.keeps_files
+        if not self.store.keeps_saving and (shard := self.find_shard(server)) is not None:
+            shard.erase(server, fault)
 
     def lift(self, fault: str) -> None:
         """End a fault, and start the nodes that nothing else keeps down."""

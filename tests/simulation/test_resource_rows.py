@@ -3,11 +3,15 @@
 from unittest.mock import AsyncMock
 
 import pytest
+from msgspec.structs import replace
 
+from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.run.recovery.full_disk_restart import FullDiskRestart
 from splitbrain.harness.store.events import read_events
 from splitbrain.nemeses.clock import NOT_FOLLOWED
+from testkit.simulation.faults import SimulatedFaults
 from testkit.simulation.running import run
-from testkit.simulation.stores import Store
+from testkit.simulation.stores import STUCK_LINE, Store
 from testkit.simulation.target import SimulatedStore, get_world
 
 
@@ -87,3 +91,35 @@ def test_a_loss_on_a_full_disk_can_be_accepted(tmp_path):
     (finding,) = run(tmp_path / "first", store, *words).rows["disk-full"].findings
     accepted.write_text(f'accept."{finding.name}" = "known"\n')
     assert run(tmp_path / "second", store, *words, "--accept", str(accepted)).exit_code == 0
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_a_server_that_cannot_start_after_a_full_disk_fails_the_row(tmp_path, nodes):
+    part = run(tmp_path, Store(nodes=nodes, keeps_files=False), "--nemesis", "assess,disk-full").get_part("disk-full")
+    (anomaly,) = [anomaly for anomaly in part.results.anomalies if anomaly.type == "not-recovered"]
+    assert (part.results.broken, [anomaly.witness["node"]]) == (["not-recovered"], part.truth.stuck)
+    assert STUCK_LINE in anomaly.message
+
+
+def test_a_server_that_restarts_without_its_writes_fails_the_row(tmp_path):
+    assessment = run(tmp_path, Store(nodes=1, keeps_saving=False), "--nemesis", "assess,disk-full")
+    row = assessment.rows["disk-full"]
+    assert (row.valid, row.lost) == (False, len(assessment.get_part("disk-full").truth.lost))
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_the_restart_adds_nothing_to_the_row(tmp_path, monkeypatch, nodes):
+    """Under load, it would lose the writes that this store has not replicated yet."""
+    store = Store(nodes=nodes, waits_for_replicas=False, hands_over=False)
+    restarted = run(tmp_path / "with", store, "--nemesis", "assess,disk-full")
+    monkeypatch.setattr(FullDiskRestart, "play", AsyncMock(return_value=frozenset()))
+    untouched = run(tmp_path / "without", store, "--nemesis", "assess,disk-full")
+    assert (len(restarted.get_part("disk-full").truth.absences), len(untouched.get_part("disk-full").truth.absences)) == (1, 0)
+    assert replace(restarted.rows["disk-full"], part="") == replace(untouched.rows["disk-full"], part="")
+    assert restarted.exit_code == 0
+
+
+def test_a_restart_that_is_refused_earns_no_valid(tmp_path, monkeypatch):
+    monkeypatch.setattr(SimulatedFaults, "stop", AsyncMock(side_effect=Unsupported("a sidecar would be stopped too")))
+    assessment = run(tmp_path, Store(nodes=1), "--nemesis", "assess,disk-full")
+    assert assessment.results.valid == "unknown"

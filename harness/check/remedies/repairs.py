@@ -83,6 +83,16 @@ REPAIRS = (
         is_fatal=False,
     ),
     Repair(
+        re.compile("Bad file format reading the append only file"),
+        FULL_DISK,
+        "the full disk left a gap in the append-only file, which Redis notices only at its next start, and then refuses to start",
+        "Set appendfsync always; until then, run BGREWRITEAOF after a disk was full, before any restart",
+        Change("redis", ("appendfsync=always",), "If a disk has been full since the last rewrite, run BGREWRITEAOF before the restart"),
+        "each write waits for the disk, and Redis exits if the disk is full",
+        is_fatal=False,
+        needs="appendfsync=always",
+    ),
+    Repair(
         re.compile("Inconsisten(t by consensus|cy detected)"),
         FULL_DISK,
         "a Galera member that cannot apply a write leaves the cluster, but keeps running, so no restart policy brings it back",

@@ -20,6 +20,7 @@ from splitbrain.harness.core.failures.steps import (
 )
 from splitbrain.harness.core.protocols.addresses import ONLY_IN_COPY
 from splitbrain.harness.core.protocols.applying import APPLY
+from splitbrain.harness.core.protocols.full_disk import DISK_FULL
 
 BEFORE_UP_S = 0.1  # any longer pause after an override's first steps would count as downtime
 
@@ -184,14 +185,14 @@ FAILURES = (
         loses_unreplaced_by=(),
     ),
     Failure(
-        name="disk-full",
+        name=DISK_FULL,
         says="{primary}'s disk fills up",
-        manual="The primary's disk [fills up](#a-full-disk) until the server has met that, and is freed again.",
+        manual="The primary's disk [fills up](#a-full-disk) until the server has met that. Then it is freed, and the server is restarted.",
         steps=lambda layout: [fill_disk(layout)],
         needs=(),
         copy_only="only a copy has disks that may be filled: --compose FILE",
         must_be_named=False,
-        spoils_copy=True,  # a damaged file may show only at the next start, for which another row would be blamed
+        spoils_copy=True,  # the target may have rewritten the server's files, and damage may show only later
         expects=Expectation.RECOVERY,
         loses_by=("full-disk",),
         loses_unreplaced_by=(),

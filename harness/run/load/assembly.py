@@ -29,6 +29,7 @@ from splitbrain.harness.run.progress.live import LiveView
 from splitbrain.harness.run.recovery.changed_system import ChangedSystem
 from splitbrain.harness.run.recovery.client_recovery import ClientRecovery, OpenOnly, probe_route
 from splitbrain.harness.run.recovery.final_phase import FinalPhase
+from splitbrain.harness.run.recovery.full_disk_restart import FullDiskRestart
 from splitbrain.harness.run.recovery.heal_worker import Recover
 from splitbrain.harness.run.recovery.moved_nodes import MovedNodes
 from splitbrain.harness.run.recovery.second_set_up import SecondSetUp
@@ -71,6 +72,7 @@ class LoadParts(NamedTuple):
     settle_s: float
     settling: Settling
     final: FinalPhase
+    restart: FullDiskRestart
     node_changes: NodeChanges
     sampler: WriteSampler
     first_write: FirstWriteSync
@@ -132,6 +134,7 @@ def assemble_load(inputs: LoadInputs) -> LoadParts:
         settle_s=settle_s,
         settling=Settling(choose_least_settle_s(setup), settle_s, lambda: healer.healed_s, evidence.check),
         final=final,
+        restart=FullDiskRestart(running, plane, events, view.say),
         node_changes=node_changes,
         sampler=WriteSampler(pool, clients.make_sampling_workers, events, plan.op_timeout),
         first_write=FirstWriteSync(read_only),

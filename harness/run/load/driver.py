@@ -19,6 +19,7 @@ import msgspec
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.generators import Thread
 from splitbrain.harness.core.op import NEMESIS
+from splitbrain.harness.core.protocols.full_disk import DISK_FULL
 from splitbrain.harness.core.row_events import ROW_LOAD
 from splitbrain.harness.core.service import get_recovery_allowance_s
 from splitbrain.harness.core.util.deadlines import run_until_stopped
@@ -209,6 +210,10 @@ class LoadDriver:
         if parts.stray_load.is_found:  # they would go there too, and some are destructive, such as a queue's drain
             return
         await final.await_replicas(self._healer.unrecovered, inputs.running if inputs.application else None)
+        ends_with_restart = self._plan.failure == DISK_FULL and parts.recovery.has_succeeded()
+        if ends_with_restart:
+            await self._end_row()  # first, since the restart may cure what that looks for
+            await self._restart_server()
         parts.phases.enter("final")
         outage_s = 0.0
         if self._plan.final_wait and parts.recovery.may_still_fail_over():
@@ -218,8 +223,16 @@ class LoadDriver:
         await parts.hidden_losses.search(reader, inputs.interrupted)
         final.report_doubles_coverage()
         if not inputs.interrupted.is_set():
-            await self._end_row()
+            if not ends_with_restart:
+                await self._end_row()
             await parts.system.rejoins.probe_last_time()
+
+    async def _restart_server(self) -> None:
+        inputs, parts = self._inputs, self._parts
+        parts.system.primaries.stop_recording()
+        parts.clients.retire()
+        unrecovered = await parts.restart.play(parts.recovery.wait)
+        await parts.final.await_lagging(unrecovered, inputs.running if inputs.application else None)
 
     async def _end_row(self) -> None:
         inputs, system = self._inputs, self._parts.system

@@ -89,6 +89,7 @@ class Observers:
         system, application = self._parts.system, self._inputs.application
         system.pending_failovers.note_lifted(fault)
         system.health.note_lifted(fault)
+        self._parts.restart.note_lifted(fault)
         if application is not None:
             application.recovery.note_fault()
         if system.may_probe:

@@ -7,6 +7,7 @@ from typing import Any
 
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.full_disk import DISK_FULL
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.run.applications.application import Application
 from splitbrain.harness.run.load.clients import Clients
@@ -49,7 +50,7 @@ class Recovery:
         limit_s = 2 * self._ready_timeout_s + 3 * system.failover_s + plan.op_timeout
         if application is not None:
             limit_s += 2 * application.recovery.limit_s
-        self.healer = HealWorker(plane, self.wait, limit_s)
+        self.healer = HealWorker(plane, self.wait, limit_s, is_closing=plan.failure != DISK_FULL)  # that row ends with a restart
 
     async def wait(self) -> list[dict[str, Any]]:
         """Wait for each in turn, and return the nodes that do not serve again."""
@@ -62,6 +63,10 @@ class Recovery:
             await await_route(self._probe_route, self._ready_timeout_s, self._say, self._interrupted)
         await self._moved.await_proxies(self._ready_timeout_s)
         return unrecovered
+
+    def has_succeeded(self) -> bool:
+        """Return whether all faults have ended, and both the nodes and the clients were served again."""
+        return not self._system.active_faults.faults and not self.healer.unrecovered and self.may_still_fail_over()
 
     def may_still_fail_over(self) -> bool:
         """Return whether there were faults, and the clients have not already waited in vain for the system to recover."""

@@ -134,14 +134,9 @@ class FinalPhase:
 
         If the reads go to an application, the replicas are those of the `database` behind it.
         """
-        self._unrecovered = unrecovered
         if self._new_nodes:  # not earlier, since the load's generators rely on their number
             self._workload.context = self._workload.context._replace(nodes=self._new_nodes)
-        if self._plan.final_wait:
-            await self._await_in_sync(unrecovered, database)
-        if database is not None and self._wait is not None and self._wait.ended == IN_SYNC:
-            self._wait = None  # that says nothing about the application, whose nodes may have caches
-        self._has_all_data = self._wait is not None and self._wait.ended == IN_SYNC
+        await self.await_lagging(unrecovered, database)
         if self._convergence is None:
             return
         if self._needs_further_wait():
@@ -151,6 +146,15 @@ class FinalPhase:
             self._events.emit("convergence", await self._convergence.conclude())
         except Exception:  # the target's code may fail, which must not end the run
             log.exception("the replicas could not be compared")
+
+    async def await_lagging(self, unrecovered: frozenset[str], database: Running | None) -> None:
+        """Wait until the target says that the nodes have caught up. After a restart, this must be repeated."""
+        self._unrecovered = unrecovered
+        if self._plan.final_wait:
+            await self._await_in_sync(unrecovered, database)
+        if database is not None and self._wait is not None and self._wait.ended == IN_SYNC:
+            self._wait = None  # that says nothing about the application, whose nodes may have caches
+        self._has_all_data = self._wait is not None and self._wait.ended == IN_SYNC
 
     async def read(self, interpreter: Interpreter, outage_s: float = 0.0) -> None:
         """Do the final reads, and repeat those that may have come too early. They outlast an outage of `outage_s`."""

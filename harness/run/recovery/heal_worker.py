@@ -28,14 +28,14 @@ def is_recovery(op: Op) -> bool:
 
 
 class HealWorker:
-    """The worker of the main nemesis thread."""
+    """The worker of the main nemesis thread. With `is_closing`, the fault backend refuses all faults after the heal."""
 
     blocking = False
     read_only: frozenset[str] = frozenset()
     node: str | None = None
 
-    def __init__(self, plane: FaultPlane, recover: Recover, ready_s: float) -> None:
-        self.plane, self.recover = plane, recover
+    def __init__(self, plane: FaultPlane, recover: Recover, ready_s: float, is_closing: bool = True) -> None:
+        self.plane, self.recover, self._is_closing = plane, recover, is_closing
         self.limit_s = (NEMESIS_TIMEOUT_S + ready_s) * MAX_SLOWDOWN  # its deadline: every node may need its full time to become ready
         self.healed_s: float | None = None  # clock.monotonic() when the wait for the nodes ended
         self.lost: LostError | None = None
@@ -71,7 +71,7 @@ class HealWorker:
 
     async def _heal(self) -> HealEvidence:
         try:
-            return await self.plane.heal(closing=True)
+            return await self.plane.heal(closing=self._is_closing)
         except LostError as error:
             self.lost = error
             return _make_failed_heal_evidence(error.seen)

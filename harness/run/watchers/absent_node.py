@@ -3,6 +3,7 @@
 Anything that a node says for the first time is progress, even if only a number differs. Silence proves nothing. A node is *stuck* while it
 makes no progress and repeats an error that it did not log when it was healthy, and that does not say that it is waiting for something.
 
+Each start logs some new numbers. That is no progress for a node that keeps exiting at a lasting error.
 A start script's retry loop may repeat a line that names no error. That counts only if no server is running, which the caller must check.
 """
 
@@ -84,6 +85,7 @@ class AbsentNode:
         self._usual_lines, self.after = usual_lines, after
         self.since = self._progressed_at = self._reply_since = clock.monotonic()
         self.reply = ""
+        self.exits = 0  # by itself
         self._counts: Counter[str] = Counter()  # in how many polls each text came
         self._errors: dict[str, _Line] = {}
         self._remarks: dict[str, _Line] = {}  # the other new lines, unless they say that it is busy or waiting
@@ -99,7 +101,7 @@ class AbsentNode:
             self._remarks.clear()
         logged = {generalize_line(line): line for line in lines}
         texts = {generalize_line(reply), *logged}
-        if any(text not in self._counts for text in texts):
+        if any(text not in self._counts for text in texts) and not self._is_in_crash_loop():
             self._progressed_at = now
         self._counts.update(texts)
         for text, line in logged.items():
@@ -109,6 +111,10 @@ class AbsentNode:
                 _note_line(self._errors, text, line, now)
             elif _is_remark(line):
                 _note_line(self._remarks, text, line, now)
+
+    def _is_in_crash_loop(self) -> bool:
+        repeated = (text for text in self._errors if self._counts[text] >= MIN_REPEATS)
+        return self.exits >= MIN_REPEATS and any(map(LASTING.search, repeated))
 
     def has_lasting_error(self) -> bool:
         """Return whether it has named an error that no retry cures, even once."""

@@ -91,6 +91,8 @@ class HealthWatcher:
         """Note exits, the faults that excuse them, and nodes that were seen to serve."""
         if event["event"] == "unexpected-exit" and event["node"] in self._list_nodes():
             self._exited.add(event["node"])
+            if event["node"] in self._absent:
+                self._absent[event["node"]].exits += 1
             self._unprobed.update(self._list_nodes())
         elif event["event"] == "may-exit":
             self._excused[f"{event['token']} for good" if event["for_good"] else event["token"]] = event["nodes"]

@@ -70,6 +70,10 @@ class PrimaryWatcher:
             for poll in polls:
                 poll.cancel()
 
+    def stop_recording(self) -> None:
+        """Leave the claims as they are, since what follows is not the doing of a fault."""
+        self._is_watching = False
+
     async def ask(self) -> Sequence[str]:
         """Return the nodes that claim to be primary now. If one may have been missed, ask again with longer timeouts."""
         claimants = await self.poll()

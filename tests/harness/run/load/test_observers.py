@@ -46,6 +46,7 @@ def test_a_lifted_fault_is_known_everywhere_before_the_phase_changes():
         "parts.system.active_faults.observe",
         "parts.system.pending_failovers.note_lifted",
         "parts.system.health.note_lifted",
+        "parts.restart.note_lifted",
         "inputs.application.recovery.note_fault",
         "parts.system.rejoins.begin",
         "parts.sampler.request",
