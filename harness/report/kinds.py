@@ -59,8 +59,10 @@ class OutlineReport(RunReport):
         return outline.format_parts(self.list_parts(), width)
 
     def format_details(self, most: int | None = None) -> list[str]:
+        from splitbrain.harness.report.rulings import format_rulings
+
         with isolate_failure("the list of findings", self.results.path) as failed:
-            return outline.format_entries(self._outline, most)
+            return [*outline.format_entries(self._outline, most), *format_rulings(self.results.rulings)]
         return [f"  {line}" for line in failed]
 
     def format_run(self, in_full: bool = False) -> str:

@@ -34,6 +34,7 @@ from splitbrain.harness.report.markdown import format_code_block, format_markdow
 from splitbrain.harness.report.message_diagram import draw_first_diagram
 from splitbrain.harness.report.panel import RunData, collect_panels
 from splitbrain.harness.report.panels.clocks import draw_clock_chart
+from splitbrain.harness.report.rulings import format_rulings
 from splitbrain.harness.report.statements import format_sql
 from splitbrain.harness.report.summary import (
     WIDTH,
@@ -70,6 +71,7 @@ def format_details(run: RunData) -> list[str]:
         *_format_part("the final state", results, lambda: _format_final_state(results)),
         *(f"  {line}".rstrip() for panel in collect_panels(run) for line in panel.short),
         *(f"  note: {note}" for note in (*results.notes, *describe_added_volumes(results))),
+        *_format_part("the list of rulings", results, lambda: format_rulings(results.rulings)),
     ]
     prefix = find_run_prefix(results)
     return [escape_line(label_nodes(strip_prefix(line, prefix), results.names)) for line in lines]

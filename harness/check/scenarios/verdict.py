@@ -12,7 +12,7 @@ import re
 import shlex
 from collections import Counter
 from collections.abc import Iterator
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -24,6 +24,8 @@ from splitbrain.harness.check.scenarios.gaps import describe_guess, list_gaps, l
 from splitbrain.harness.check.scenarios.judge import SEEN
 from splitbrain.harness.check.scenarios.replayed import SERVER_ERROR, remove_symptom
 from splitbrain.harness.check.scenarios.scope import list_options
+from splitbrain.harness.core import rulings
+from splitbrain.harness.core.rulings import Doubt, Scope, decide
 from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.trials import AT_ONCE, Injection, TrialLog, describe_unrestored, format_destination
@@ -31,6 +33,7 @@ from splitbrain.harness.store.trials import AT_ONCE, Injection, TrialLog, descri
 CHECKER = "scenarios"
 BROKEN_RULE = "broken-rule"
 WRONG_EFFECT = "wrong-effect"
+NOT_RESTORED = "data-not-restored"
 TITLES = {
     effects.RACE: "{requests} end as no serial order of them does",
     effects.DOUBLE: "{requests} had an effect twice",
@@ -62,23 +65,23 @@ FAULT_CLAUSES = {
 
 
 class Triage(NamedTuple):
-    """The findings that make a run INVALID, why others that stand do not, and those that are only reported."""
+    """The findings that make a run INVALID, others that stand with why they do not, and those that are only reported."""
 
     violations: list[Finding]
-    doubts: list[Reason]
+    doubted: list[tuple[Finding, Reason]]
     warnings: list[Finding]
 
 
 def check_trials(log: TrialLog, path: str) -> Results:
     """Return the results of a run of scenarios."""
     findings = group_findings(log)
-    violations, doubts, warnings = _triage_findings(findings, log)
-    reasons = [] if violations else [*doubts, *_list_gaps(log, findings)]
-    if log.unrestored_run:  # the application may be right, but a script must not go on as if all were well
-        reasons.insert(0, Reason("data-not-restored", describe_unrestored(log.unrestored_run)))
+    violations, doubted, warnings = _triage_findings(findings, log)
+    ruled = list(_list_rulings(violations, doubted, findings, log))
+    decision = decide(ruled)
 
-    results = Results(SCHEMA_VERSION, path, _decide_validity(violations, reasons), left_behind=log.left_behind, cut_short=log.cut_short)
+    results = Results(SCHEMA_VERSION, path, decision.valid, left_behind=log.left_behind, cut_short=log.cut_short, rulings=ruled)
     results.broken_containers = log.broken_containers
+    reasons = [doubt.reason for doubt in decision.doubts if not decision.findings or doubt.reason.code == NOT_RESTORED]
     results.set_reasons(*reasons[:1])
     results.anomalies = _build_anomalies(violations, log)
     results.counts = dict(Counter(anomaly.type for anomaly in results.anomalies))
@@ -87,7 +90,7 @@ def check_trials(log: TrialLog, path: str) -> Results:
     results.tested = {"target": log.source or "scenarios", "workload": "scenarios", "nodes": sum(log.services.values()), "options": {}}
     results.notes = list(log.notes)
     if violations:  # otherwise a doubt is the reason
-        results.notes += [doubt.text() for doubt in doubts]
+        results.notes += [doubt.text() for _, doubt in doubted]
     results.notes += recorded.list_notes(log, findings) if log.recorded else list_notes(log, findings, has_violations=bool(violations))
     results.warnings = [_describe_warning(finding) for finding in warnings]
     results.warnings += [
@@ -106,21 +109,26 @@ def _triage_findings(findings: list[Finding], log: TrialLog) -> Triage:
             if doubt is None:
                 triage.violations.append(finding)
                 continue
-            triage.doubts.append(doubt)
+            triage.doubted.append((finding, doubt))
         if _is_worth_a_warning(finding, log):
             triage.warnings.append(finding)
     triage.violations.sort(key=lambda finding: not finding.is_confirmed)  # the verdict leads with the first
     return triage
 
 
-def _list_gaps(log: TrialLog, findings: list[Finding]) -> Iterator[Reason]:
-    return recorded.list_gaps(log, findings) if log.recorded else list_gaps(log, findings)
-
-
-def _decide_validity(violations: list[Finding], reasons: list[Reason]) -> bool | Literal["unknown"]:
-    if violations:
-        return False
-    return "unknown" if reasons else True
+def _list_rulings(
+    violations: list[Finding], doubted: list[tuple[Finding, Reason]], findings: list[Finding], log: TrialLog
+) -> Iterator[rulings.Ruling]:
+    """Yield the findings and doubts. The first doubt becomes the reason of an unknown verdict."""
+    if log.unrestored_run:  # the application may be right, but a script must not go on as if all were well
+        yield Doubt(CHECKER, Reason(NOT_RESTORED, describe_unrestored(log.unrestored_run)))
+    for number, (finding, doubt) in enumerate([*((each, None) for each in violations), *doubted], 1):
+        code = WRONG_EFFECT if finding.is_of_effects else BROKEN_RULE
+        yield rulings.Finding(CHECKER, Reason(code, _describe_warning(finding)), kind=str(number))
+        if doubt is not None:
+            yield Doubt(CHECKER, doubt, voids=(Scope(CHECKER, code, kind=str(number)),))
+    for gap in recorded.list_gaps(log, findings) if log.recorded else list_gaps(log, findings):
+        yield Doubt(CHECKER, gap)
 
 
 def _describe_warning(finding: Finding) -> str:

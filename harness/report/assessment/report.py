@@ -19,6 +19,7 @@ from splitbrain.harness.report.assessment.table import format_table
 from splitbrain.harness.report.failures import isolate_failure, write_files
 from splitbrain.harness.report.markdown import format_markdown_page
 from splitbrain.harness.report.outline import NUMBERED_LABELS, Part, ReportedCase, escape_parts
+from splitbrain.harness.report.rulings import format_rulings
 from splitbrain.harness.report.run_report import HistoryReport, RunReport
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, PARTS_FOLDER, link_part_files, locate_part
@@ -85,13 +86,15 @@ class AssessmentReport(RunReport):
             with isolate_failure(f"the details of {row.failure}", self.results.path) as failed:
                 own = self.results.parts[row.part]
                 warnings = [warning for warning in own.warnings if warning not in self.results.warnings]
-                report = HistoryReport(replace(own, notes=[], warnings=warnings), None)  # the others are shown once for all parts
+                report = HistoryReport(
+                    replace(own, notes=[], rulings=[], warnings=warnings), None
+                )  # the others are shown once for all parts
                 lines += [*report.format_summary(), *report.format_details()]
                 lines.append(summary.format_labelled("run again", escape_line(shlex.join(["splitbrain", "run", own.path]))))
             lines += failed
         for label, text in escape_parts([("notes", self.results.notes)]):
             lines += ["", *summary.wrap_paragraph(label, text, summary.WIDTH)]
-        return lines
+        return [*lines, *format_rulings(self.results.rulings)]
 
     def format_title(self, row: AssessedRow) -> str:
         """Return the rule above a part's own verdict."""
