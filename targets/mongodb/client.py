@@ -61,6 +61,11 @@ class DocumentClient:
         self._routers = topology.list_routers(access.site)
         self._read_route = "own" if self.options["reads"] == "any" and not self._routers else "primary"
 
+    @property
+    def chooses_server(self) -> bool:
+        """Whether a new connection may lead to another node, and begins another session. A causal session goes on there."""
+        return len(self.access.site.nodes) > 1 and not self.options["causal"]
+
     async def open(self) -> None:
         """Connect to the node that serves reads."""
         if not self.access.site.run_id:

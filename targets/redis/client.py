@@ -56,6 +56,11 @@ class RedisClient(RedisObjects):
         self._guards: dict[str, EvictionGuard] = {}  # one for each connection that has written
         self.used_keys: set[str] | None = None  # if set, it collects the keys of all commands
 
+    @property
+    def chooses_server(self) -> bool:
+        """Whether a new connection may lead to another node, since the client follows the primary."""
+        return len(self.access.site.nodes) > 1
+
     async def open(self) -> None:
         """Connect to the node that will serve reads. Outside a run (`splitbrain diff`) that is the own node, even without a primary."""
         await self._get_connection("primary" if self.access.options["reads"] == "primary" and self.access.site.run_id else "own")

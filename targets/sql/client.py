@@ -120,6 +120,11 @@ class SqlClient(SqlObjects):
         self._txn_error = ""  # the first error in that transaction
 
     @property
+    def chooses_server(self) -> bool:
+        """Whether a new connection may lead to another node, since the client follows the primary."""
+        return len(self.access.site.nodes) > 1
+
+    @property
     def varied(self) -> Statements | None:
         """The run's varied SQL, or None if its SQL is fixed."""
         variants = list_variants(self.access.options)

@@ -47,7 +47,11 @@ class ErrorTable(NamedTuple):
 
 @runtime_checkable
 class Client(Protocol):
-    """The connection of one process to one node. `open` and `close` may be async or blocking; `close` must not raise."""
+    """The connection of one process to one node. `open` and `close` may be async or blocking; `close` must not raise.
+
+    A client that may connect to another node instead, such as the primary, sets `chooses_server`. After a lost connection it then continues
+    as a new process.
+    """
 
     errors: ClassVar[ErrorTable]
 

@@ -17,7 +17,7 @@ from splitbrain.harness.history.history import History
 
 MIN_MEAN_GAP_NS = 10  # timestamps that are closer on average are a counter, not a time
 MAX_START_S = 1e6  # a history that starts later has wall clock times
-MAX_OWN_LANES = 200  # with more processes, any two that do not overlap may share a lane
+MAX_OWN_LANES = 30  # with more processes, as when clients move between nodes, any two that do not overlap may share a lane
 
 
 class Calls:

@@ -14,7 +14,7 @@ from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.readiness import EventSink
 from splitbrain.harness.core.write_samples import IS_SAMPLING
-from splitbrain.harness.run.clients.client_routes import ClientRoutes
+from splitbrain.harness.run.clients.client_routes import ClientRoutes, EntryRoutes
 from splitbrain.harness.run.clients.leader_routes import LeaderRoutes
 from splitbrain.harness.run.watchers.node_follower import can_move_clients
 from splitbrain.harness.run.workers.client_worker import BACK_OFF_MAX_S, LOAD_BACK_OFF_MAX_S, ClientWorker
@@ -54,7 +54,9 @@ class Clients:
     def _make_worker(self, thread: int) -> ClientWorker:
         sessions: dict[int, dict[str, Any]] = {}  # by generation; each outlives the thread's clients
         node = self.routes.choose_node(thread)
-        return ClientWorker(self._workload, partial(self._open_client, sessions), node, self._is_blocking, self._note_activity)
+        worker = ClientWorker(self._workload, partial(self._open_client, sessions), node, self._is_blocking, self._note_activity)
+        worker.is_behind_proxy = isinstance(self.routes, EntryRoutes) and len(self.serving) > 1
+        return worker
 
     def forget_sessions(self) -> None:
         """Let later clients begin without the causal tokens of earlier ones. An emptied ZooKeeper refuses those for ever."""

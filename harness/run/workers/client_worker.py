@@ -14,7 +14,7 @@ import inspect
 import math
 import threading
 from collections.abc import Callable
-from functools import partial
+from functools import cached_property, partial
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite, Indefinite, NotLeader, summarize_error
@@ -24,6 +24,7 @@ from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.user_code import PROGRAMMING_ERRORS, locate_in_user_code
 from splitbrain.harness.run.workers.call_tasks import Tasks, call_tracking_tasks, cancel_tasks
+from splitbrain.harness.run.workers.sessions import Session
 
 BACK_OFF_S, BACK_OFF_MAX_S = 0.05, 1.0
 LOAD_BACK_OFF_MAX_S = 0.2  # under load, the backoff limits how precisely the end of an outage is seen
@@ -52,6 +53,7 @@ class ClientWorker:
         self.read_only = workload.read_only
         self.client: Any = None
         self.connected_node = node  # the node that the client is connected to
+        self.is_behind_proxy = False  # one that leads to several servers
         self.fastest_open_s = math.inf  # the shortest time that a client took to open
         self.rename_error: Callable[[str, str], str] = lambda f, error: error  # marks the refusals of followers
         self.backoff_s = 0.0
@@ -62,6 +64,18 @@ class ClientWorker:
         self.opening = False  # the call in progress has no client yet, so it has sent nothing
         self.closing: set[asyncio.Task[None] | threading.Thread] = set()  # background closes of old clients
         self.started: Tasks = set()  # the tasks that the call in progress has started
+
+    @cached_property
+    def _session(self) -> Session:
+        return Session(self.workload)
+
+    def begins_session(self, op: Op) -> bool:
+        """Return True, but only once, if this operation may go to another server than the one before it."""
+        return self._session.ends_before(op.node, self.node)
+
+    def _note_disconnection(self, client: Any) -> None:
+        if client is not None and (self.is_behind_proxy or getattr(client, "chooses_server", False)):
+            self._session.note_lost_server()
 
     def invoke(self, op: Op) -> Any:
         """Apply the operation. Return an awaitable of its completion or, for a blocking client, the completion itself."""
@@ -201,12 +215,14 @@ class ClientWorker:
             self.generation += 1
             unsent, self.opening = self.opening, False
             client, self.client = self.client, None
+        self._note_disconnection(client)
         self._close_soon(client)
         return unsent
 
     def reconnect(self) -> None:
         """Make the next operation close the client and open a new one. Unlike `retire`, this leaves a call in progress alone."""
         self.connected_node = ""
+        self._note_disconnection(self.client)
 
     def _close_soon(self, client: Any) -> None:
         if client is None:

@@ -11,7 +11,7 @@ timeouts, and then asks the generator for an operation at the current time:
 
 Invariants: an invocation is written to the file before its operation is dispatched, and a completion is timestamped after the call has
 returned. So a recorded interval always contains the real one, and delays can hide an anomaly but never create one. A process never has two
-open operations, so after an `info` completion its thread continues as a new process.
+open operations, so after an `info` completion its thread continues as a new process. So does a client that moves to another server.
 
 Example with 3 client threads: thread 1 invokes a write as process 1, and it times out. The call is abandoned and recorded as `info`, since
 it may still take effect. The generator sees that completion under process 1. The thread's next operation runs as process 4 with a new
@@ -37,7 +37,7 @@ from splitbrain.harness.core.generators.basic import EXHAUSTED, LOG, SLEEP, lift
 from splitbrain.harness.core.generators.core import PENDING, Context, Generator, Thread
 from splitbrain.harness.core.op import COMPLETIONS, FACT, FAIL, INFO, INVOKE, TIMED_OUT, Op
 from splitbrain.harness.core.util.clock import is_real
-from splitbrain.harness.run.workers.worker import HasLongOperations, Worker
+from splitbrain.harness.run.workers.worker import HasLongOperations, HasSessions, Worker
 from splitbrain.harness.store.journal import Journal, NotJson
 
 SECOND = 1_000_000_000
@@ -98,6 +98,7 @@ class Interpreter:
         threads = tuple(workers)
         self.process_of: dict[Thread, int | str] = {thread: thread for thread in threads}
         self.ctx = Context(0, frozenset(threads), threads, self.process_of, clients)
+        self.session_workers = {thread: worker for thread, worker in workers.items() if isinstance(worker, HasSessions)}
         self.in_flight: dict[Thread, _InFlight] = {}
         # Timeout queues for clients and for nemeses, each sorted by deadline.
         self.timeout_queues: tuple[deque[_InFlight], deque[_InFlight]] = (deque(), deque())
@@ -198,6 +199,10 @@ class Interpreter:
                 # Discard the successor: generators are pure, and a completion in the meantime may change the next operation.
                 due_ns = op.time
                 await self._wait(min(op.time - now, self._next_deadline(end_ns, now)))
+            elif self._begins_session(op):
+                # Ask the old generator again, for an operation of the new process.
+                self._replace_process(op)
+                ctx.idled += 1
             else:
                 # A generator that is asked late may return the current time, so measure against the time it first announced.
                 self._note_lag(now - (min(due_ns, op.time) or op.time))
@@ -209,6 +214,14 @@ class Interpreter:
                 if dispatched_in_a_row >= MAX_BURST:
                     dispatched_in_a_row = 0
                     await asyncio.sleep(0)
+
+    def _begins_session(self, op: Op) -> bool:
+        worker = self.session_workers.get(self.ctx.thread_of(op))
+        return worker is not None and op.type == INVOKE and worker.begins_session(op)
+
+    def _replace_process(self, op: Op) -> None:
+        """Let the op's thread continue as a new process. Adding the number of clients keeps process numbers unique across threads."""
+        self.process_of[self.ctx.thread_of(op)] = int(op.process) + self.ctx.clients
 
     def _choose_poll_interval(self) -> int:
         """Return the ns until a pending generator is asked again. Busy clients wake the loop themselves, and faults announce their time."""
@@ -353,10 +366,9 @@ class Interpreter:
         if self.observe is not None:
             self.observe(op)
         generator = generator.update(ctx, op)
-        # Change the process only now, so that the generator saw the completion under the old one. Adding the number of
-        # clients keeps process numbers unique across threads.
+        # Change the process only now, so that the generator saw the completion under the old one.
         if op.type == INFO and isinstance(thread, int):
-            self.process_of[thread] = int(op.process) + ctx.clients
+            self._replace_process(op)
             self.workers[thread].retire()
         return generator
 

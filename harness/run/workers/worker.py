@@ -20,6 +20,15 @@ class HasLongOperations(Protocol):
         ...
 
 
+@runtime_checkable
+class HasSessions(Protocol):
+    """A client's worker, which may be moved to another server."""
+
+    def begins_session(self, op: Op) -> bool:
+        """Return True, but only once, if this operation may go to another server than the one before it."""
+        ...
+
+
 class Worker(Protocol):
     """Executes the operations of one thread, one at a time.
 
