@@ -3,6 +3,7 @@ x-service: &service
   build: .
   volumes: ["./config:/config:ro"]
   init: true
+  restart: unless-stopped
   stop_grace_period: 2s
 
 x-patroni: &patroni

@@ -27,7 +27,12 @@ OTHER_DATABASES = (  # also brokers and caches; a target may not exist for them,
 )
 MEMORY_CACHES = ("memcached",)
 JAVA_DATABASES = re.compile(r"kafka\.Kafka|(org\.(elasticsearch|opensearch|neo4j|apache\.(cassandra|zookeeper|pulsar))|com\.neo4j)\..*")
-TOOLS = re.compile(r"exporter|prometheus|grafana|adminer|pgadmin|phpmyadmin|redisinsight|redis-commander|mailhog|mailpit|jaeger|otelcol")
+TOOLS = re.compile(  # monitors, admin UIs, mail catchers and backups
+    r"exporter|prometheus|grafana|jaeger|otelcol|telegraf|cadvisor|netdata|datadog|pghero|pgwatch|pmm-|(file|metric)beat|\bmonitor(ing)?\b"
+    r"|adminer|pgadmin|pgweb|phpmyadmin|dbgate|cloudbeaver|redis-?insight|redis-commander|mongo-express|kibana|opensearch-dashboards"
+    r"|kafka-ui|kafdrop|akhq|redpandadata/console|zoonavigator|etcdkeeper|mher/flower|bull-?board"
+    r"|mailhog|mailpit|[ _-]backups?\b|^backups?\b"
+)
 IDLE_PROGRAMS = {*SHELLS, *INIT_PROGRAMS, "busybox", "sleep", "tail", "psql", "redis-cli", "mysql"}
 PROBE_PROGRAMS = {  # what health checks run; `runc` is any of them just before it starts
     *("curl", "wget", "nc", "ncat", "netcat", "openssl", "mongosh", "mongo", "pg_isready", "mysqladmin", "mariadb-admin", "varnishadm"),

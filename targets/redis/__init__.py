@@ -40,6 +40,7 @@ from splitbrain.targets.redis.backlog import overrun_backlog
 from splitbrain.targets.redis.client import SCAN_PAGE_SIZE, RedisClient
 from splitbrain.targets.redis.connection import DOCS_URL, RedisConnection, load_library
 from splitbrain.targets.redis.forgotten import FORGOTTEN, find_forgotten_primaries
+from splitbrain.targets.redis.former_addresses import LOST_PEERS, has_lost_peers
 from splitbrain.targets.redis.maintenance import rewrite_data_file
 from splitbrain.targets.redis.preflight import check_login, check_permissions, inspect_redis
 from splitbrain.targets.redis.sentinels import Sentinels, inspect_sentinels
@@ -258,6 +259,8 @@ class Redis(Database):
 
     async def _check_cluster(self, access: Access) -> str:
         """Return "" if the node knows all other nodes and every slot has a primary, else the reason."""
+        if await has_lost_peers(access):  # its state may be ok until the node timeout has passed
+            return LOST_PEERS
         reply = topology.parse_info(await topology.ask(access, "CLUSTER", "INFO"))
         if reply["cluster_state"] != "ok":
             return f"the cluster's state is {reply['cluster_state']}"

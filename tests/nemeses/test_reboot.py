@@ -1,6 +1,7 @@
 """A reboot starts what Docker would start, is judged by what then stays down, and only afterwards starts the rest."""
 
 import asyncio
+import itertools
 from dataclasses import dataclass
 from math import inf
 from types import SimpleNamespace
@@ -37,7 +38,7 @@ class Program:
 
 
 class Engine:
-    """The `Restarter` of some programs. `db` is the tested server."""
+    """The `Restarter` of some programs. `db` is the tested server, and `app` uses it."""
 
     def __init__(self, programs):
         self.programs, self.events, self.booted, self.by_hand = programs, [], [], {}
@@ -83,9 +84,13 @@ def quick(monkeypatch):
     monkeypatch.setattr(reboot_module, "make_target_site", lambda cluster: SimpleNamespace(nodes=[SimpleNamespace(name="db")]))
 
 
+def describe(name, program):
+    return HostedContainer(name, program.policy, name, name == "db", False, program.depends_on, uses_store=name == "app")
+
+
 def play(**programs):
     engine = Engine(programs)
-    host = Host({name: HostedContainer(name, each.policy, name, name == "db", False, each.depends_on) for name, each in programs.items()})
+    host = Host({name: describe(name, each) for name, each in programs.items()})
 
     async def serves(node, limit_s):
         return "" if engine.see(node).is_ready else "connection refused"
@@ -123,7 +128,7 @@ def test_one_that_listens_and_then_gives_up_is_noticed(monkeypatch):
     assert judge(play(db=Program(ALWAYS), app=Program(THRICE, ends_s=0.05, retries=3))).valid is False
 
 
-def test_a_dependency_of_a_service_with_a_policy_is_needed_and_a_bystander_is_not():
+def test_a_dependency_of_an_application_is_needed_and_a_bystander_is_not():
     engine = play(db=Program(ALWAYS), app=Program(ALWAYS, ("queue",)), queue=Program(NONE), admin=Program(NONE))
     results = judge(engine)
     assert (engine.booted, set(engine.by_hand)) == (["db", "app"], {"queue", "admin"})
@@ -131,11 +136,30 @@ def test_a_dependency_of_a_service_with_a_policy_is_needed_and_a_bystander_is_no
     assert [warning.partition(",")[0] for warning in results.warnings] == ["a reboot leaves admin down"]
 
 
-def test_without_any_policy_it_is_a_cost_and_the_database_is_started_first():
+def test_without_any_policy_it_is_a_finding_too_and_the_database_is_started_first():
     engine = play(app=Program(NONE), db=Program(NONE, ready_s=0.05))
     results = judge(engine)
     assert (engine.booted, engine.by_hand) == ([], {"db": False, "app": True})
-    assert (results.valid, results.stays_down, len(results.cures), results.fixes) == (True, True, 1, [])
+    assert (results.valid, results.stays_down, results.left_down, len(results.fixes)) == (False, True, ["app", "db"], 1)
+
+
+def test_an_application_without_a_policy_is_needed():
+    results = judge(play(db=Program(ALWAYS), app=Program(NONE), exporter=Program(NONE)))
+    assert (results.valid, results.left_down) == (False, ["app"])
+    assert [fix.change.settings for fix in results.fixes] == [("app=unless-stopped",)]
+
+
+def test_a_weaker_policy_never_gives_a_better_verdict():
+    ladder, names = (NONE, THRICE, ALWAYS), ("db", "app", "exporter")
+    for ranks in itertools.product(range(len(ladder)), repeat=len(names)):
+        programs = {name: Program(ladder[rank], code=0) for name, rank in zip(names, ranks, strict=True)}
+        assert judge(play(**programs)).valid is (programs["db"].policy == programs["app"].policy == ALWAYS)
+
+
+def test_a_stored_run_that_does_not_say_who_uses_the_store_keeps_its_finding():
+    engine = play(db=Program(ALWAYS), app=Program(THRICE, code=0))
+    del engine.events[0]["host"]["containers"]["app"]["uses_store"]
+    assert judge(engine).valid is False
 
 
 def test_a_job_that_finishes_is_no_finding_and_is_not_run_again():
@@ -163,6 +187,15 @@ def test_new_addresses_are_named_if_nothing_else_explains_a_broken_system():
     results = Results(1, "", False, broken=["not-recovered"])
     explain_reboots(results, SimpleNamespace(events=engine.events))
     assert [fix.says.partition(",")[0] for fix in results.fixes] == ["the reboot changed the addresses of db"]
+
+
+def test_new_addresses_are_named_beside_a_missing_policy():
+    engine = play(db=Program(NONE))
+    engine.events[0]["moved"] = ["db"]
+    assert [fix.mechanism for fix in judge(engine).fixes] == ["restart-policy"]
+    results = Results(1, "", False, broken=[STAYS_DOWN, "not-recovered"])
+    explain_reboots(results, SimpleNamespace(events=[*engine.events, {"event": "not-recovered"}], servers=["db"]))
+    assert [fix.mechanism for fix in results.fixes] == ["old-address", "restart-policy"]
 
 
 def test_an_application_that_gives_up_does_not_wait_for_a_job_that_has_finished():

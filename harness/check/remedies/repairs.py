@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.losses.mechanisms import Evidence
+from splitbrain.harness.check.remedies import addresses
 from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.core.fixes import Change, Fix, FoundRisk
 from splitbrain.harness.store.results import Results
@@ -80,6 +81,15 @@ REPAIRS = (
         "Upgrade the Sentinels to Redis 7.0 or later, or let them monitor a fixed IP address; REPLICAOF rejoins a forgotten server",
         Change(obstacle="it needs another image or fixed addresses"),
         "each Sentinel must be restarted once; fixed addresses need a subnet, and adding one stops all services on that network",
+        is_fatal=False,
+    ),
+    Repair(
+        re.compile("looks for all other nodes at their former addresses"),
+        RESTART,
+        "Docker gave every node another address, and Redis Cluster keeps only addresses in nodes.conf, so no node finds any other",
+        addresses.FIX_ADDRESSES,
+        addresses.NEEDS_SUBNET,
+        addresses.FIXED_ADDRESS_COST,
         is_fatal=False,
     ),
     Repair(

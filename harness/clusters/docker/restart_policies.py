@@ -19,9 +19,11 @@ from splitbrain.harness.clusters.docker.copies.starting import list_dependencies
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.orchestrators import find_orchestrator
+from splitbrain.harness.clusters.store_users import find_store_users
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.restarts import Host, HostedContainer, read_restart_policy
+from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.restarts import NO_POLICY, Host, HostedContainer, read_restart_policy
 
 # From this version, the Engine records exit code 255 for a container whose process is gone after a boot. Earlier ones record 0.
 FAILS_AT_POWER_CUT_SINCE = (24, 0, 3)
@@ -46,7 +48,24 @@ def read_host(engine: Engine, cluster: Cluster, copy: Copy | None) -> Host:
                 containers[name] = replace(container, node=node, is_tested=node in tested, is_front=node in fronts)
         fails_at_power_cut = not engine.is_podman and _parse_version(engine.api.version()["Version"]) >= FAILS_AT_POWER_CUT_SINCE
     jobs = _list_jobs(copy, services) if copy is not None else set()
-    return Host({name: each for name, each in containers.items() if each.is_tested or each.service not in jobs}, fails_at_power_cut)
+    containers = {name: each for name, each in containers.items() if each.is_tested or each.service not in jobs}
+    users = _find_users(engine, containers, services)
+    return Host({name: replace(each, uses_store=name in users) for name, each in containers.items()}, fails_at_power_cut)
+
+
+def _find_users(engine: Engine, containers: Mapping[str, HostedContainer], services: Model) -> set[str]:
+    """Return the other containers that are proxies or applications, and depend on the tested ones."""
+    tested = [name for name, container in containers.items() if container.is_tested]
+    if len(tested) == len(containers):
+        return set()
+    facts = inspect_containers(engine, [Node(name, index, each.service, name) for index, (name, each) in enumerate(containers.items())])
+    # A job that is still running is known by the line that files use to mark one.
+    lasting = {name: each for name, each in facts.items() if name in tested or each.ports or not _forbids_restart(services, each.service)}
+    return find_store_users(lasting, tested, {name: container.depends_on for name, container in containers.items()})
+
+
+def _forbids_restart(services: Model, service: str) -> bool:
+    return bool(services.get(service, {}).get("restart") == NO_POLICY)
 
 
 def _describe(engine: Engine, inspection: Mapping[str, Any], services: Model) -> HostedContainer:

@@ -31,7 +31,7 @@ LASTING = re.compile(
     r"(?:dir|folder|/).{0,200}is not empty|has already been removed|not in this server's history|is not a child of|forked off"
     r"|(?<!\bfor )(?<!\bno )(?<!\bnot )(?<!\b0 )corrupt"  # not a search for it, nor its absence
     r"|identifier differs|bad file format|checksum mismatch|permission denied|no space left|replication has stopped"
-    r"|remains a second primary",
+    r"|remains a second primary|at their former addresses",
     re.I,
 )
 HARMLESS_LEVEL = re.compile(r"\b(?:INFO|INF|DEBUG|DBG|TRACE)\b|(?:\[|\blevel\W{1,4})(?i:info|debug|trace|note)\b")

@@ -8,14 +8,15 @@ import pytest
 
 from splitbrain.harness.clusters.docker import restart_policies
 from splitbrain.harness.clusters.docker.attach import SERVICE
+from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Node
 
 
 @pytest.fixture
 def read_host(tmp_path, monkeypatch):
-    """Return a function that describes a copy in which all these services run. `db` is the tested server."""
+    """Return a function that describes a copy in which all these services run. `db` is the tested server, and `seen` has further facts."""
 
-    def read(services, jobs=(), version="26.1.0"):
+    def read(services, jobs=(), version="26.1.0", **seen):
         def inspect_container(name):
             return {
                 "Config": {"Labels": {SERVICE: name}},
@@ -23,8 +24,13 @@ def read_host(tmp_path, monkeypatch):
                 "HostConfig": {"RestartPolicy": {"Name": services[name].get("restart")}},
             }
 
+        def inspect_containers(engine, nodes):
+            facts = {node.name: {"processes": (("server",),), "ports": (8080,), **seen.get(node.name, {})} for node in nodes}
+            return {name: Container(name=name, service=name, **each) for name, each in facts.items()}
+
         monkeypatch.setattr(restart_policies, "list_running_with_siblings", lambda engine, nodes: list(services))
         monkeypatch.setattr(restart_policies, "read_own_labels", lambda engine, labels, image: labels)
+        monkeypatch.setattr(restart_policies, "inspect_containers", inspect_containers)
         file = tmp_path / "compose.json"
         file.write_text(json.dumps({"services": services}))
         api = SimpleNamespace(inspect_container=inspect_container, version=lambda: {"Version": version})
@@ -36,11 +42,43 @@ def read_host(tmp_path, monkeypatch):
 
 
 def test_an_optional_dependency_is_not_needed(read_host):
-    app = {"restart": "always", "depends_on": {"queue": {}, "tracer": {"required": False}}}
+    app = {"restart": "always", "depends_on": {"db": {}, "queue": {}, "tracer": {"required": False}}}
     assert read_host({"db": {}, "app": app, "queue": {}, "tracer": {}}).list_needed() == ["db", "app", "queue"]
 
 
 def test_a_job_is_left_out_with_its_policy(read_host):
     app = {"depends_on": {"migration": {"condition": "service_completed_successfully"}}}
     host = read_host({"db": {}, "app": app, "migration": {"restart": "on-failure"}, "seed": {"restart": "always"}}, jobs=("seed",))
-    assert (list(host.containers), host.has_policies) == (["db", "app"], False)
+    assert list(host.containers) == ["db", "app"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "facts"),
+    [
+        ({"depends_on": {"db": {}}}, {}),
+        ({"links": ["db:database"]}, {}),
+        ({}, {"calls": ("db",)}),
+        ({}, {"env": {"DATABASE_URL": "postgresql://me:secret@db/shop"}}),
+        ({}, {"command": ("worker", "-h", "db"), "ports": ()}),
+        ({}, {"processes": (("haproxy",),), "files": {"/haproxy.cfg": "server one db:5432 check"}}),
+        ({"depends_on": {"db": {}}}, {"processes": (("sh", "loop.sh"), ("sleep", "5")), "ports": ()}),
+    ],
+)
+def test_what_depends_on_the_store_is_needed_with_its_front(read_host, settings, facts):
+    services = {"db": {}, "app": settings, "nginx": {"depends_on": {"app": {}}}, "blog": {"restart": "always"}}
+    assert read_host(services, app=facts).list_needed() == ["db", "app", "nginx"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "facts"),
+    [
+        ({}, {"image": "prometheuscommunity/postgres-exporter"}),
+        ({"restart": "on-failure"}, {"image": "mongo-express"}),
+        ({}, {"image": "prodrigestivill/postgres-backup-local"}),
+        ({}, {"processes": (("sleep", "infinity"),), "ports": ()}),
+        ({"restart": "no"}, {"processes": (("python", "seed.py"),), "ports": ()}),
+    ],
+)
+def test_a_tool_or_a_job_is_not_needed_nor_is_its_front(read_host, settings, facts):
+    services = {"db": {}, "other": {"depends_on": {"db": {}}, **settings}, "nginx": {"depends_on": {"other": {}}}}
+    assert read_host(services, other=facts).list_needed() == ["db"]

@@ -33,10 +33,10 @@ def assess(folder, file, must=(), may=(), lacks=()):
     return rows
 
 
-def assess_case(folder, file, case):
+def assess_case(folder, file, case, lacks=()):
     """Assess a project that has labels in bench/assessment.toml."""
     (label,) = CASES[case]["services"]
-    return assess(folder, file, label["must"], label["may"], lacks=["primary-crash"])  # these files have no restart policy
+    return assess(folder, file, label["must"], label["may"], lacks)
 
 
 @pytest.mark.smoke
@@ -49,9 +49,9 @@ def test_etcd(tmp_path):
     services = {}
     for name in names:
         own = [f"--name={name}", f"--advertise-client-urls=http://{name}:2379", f"--initial-advertise-peer-urls=http://{name}:2380"]
-        services[name] = {"image": image, "command": [*shared, *own], "volumes": [f"{name}:/data"]}
+        services[name] = {"image": image, "command": [*shared, *own], "volumes": [f"{name}:/data"], "restart": "unless-stopped"}
     file = write_compose(tmp_path, services, volumes={name: {} for name in names})
-    rows = assess(tmp_path, file, lacks=["primary-crash", "replica-absence", "coordinator-down"])
+    rows = assess(tmp_path, file, lacks=["replica-absence", "coordinator-down"])
     assert all(rows[name]["new_primary"] for name in ("primary-kill", "primary-isolation", "primary-freeze"))
     assert rows["primary-isolation"]["stale_reads"] == 0
 
@@ -60,7 +60,7 @@ def test_etcd(tmp_path):
 def test_redis_with_sentinel(tmp_path):
     text = (TOP / CASES["example-sentinel"]["path"]).read_text()
     (tmp_path / "compose.yaml").write_text(text.replace("image: redis", f"image: {build_stand_in('redis')}"))
-    rows = assess_case(tmp_path, "compose.yaml", "example-sentinel")
+    rows = assess_case(tmp_path, "compose.yaml", "example-sentinel", lacks=["primary-crash"])  # it has no restart policy
     assert rows["primary-kill"]["new_primary"]
     assert rows["primary-kill"]["writes_down_s"] > 4, "the Sentinels wait for 5 s"
     assert rows["primary-isolation"]["two_primaries_s"] > 1

@@ -33,6 +33,14 @@ def test_redis_sees_the_step_and_meets_the_full_disk(tmp_path):
 
 
 @pytest.mark.slow
+def test_redis_cannot_start_after_a_full_disk_unless_it_syncs_each_write(tmp_path):
+    command = "redis-server --dir /data --appendonly yes --appendfsync everysec --protected-mode no"
+    results, _ = assess(tmp_path, {"image": prepare_image(), "command": command, "volumes": ["/data"]}, "disk-full")
+    assert "not-recovered" in [finding["type"] for finding in results["assessment"][0]["findings"]]
+    assert [fix["change"]["settings"] for fix in results["fixes"]] == [["appendfsync=always"]]
+
+
+@pytest.mark.slow
 def test_postgres_meets_a_full_disk_at_its_next_segment(tmp_path):
     service = {"image": build_stand_in("postgres"), "environment": {"POSTGRES_HOST_AUTH_METHOD": "trust"}}
     results, evidence = assess(tmp_path, service, "disk-full")
