@@ -58,7 +58,7 @@ Workload = Annotated[str, value("NAME", "What the clients do (default: the targe
 Rate = Annotated[float, value("N", "Operations per second, across all clients.", group=LOAD)]
 MaxOutage = Annotated[str, value("TIME", "Report INVALID if writes or reads are down for longer, such as 10s.", group=CHECKING)]
 MaxLatency = Annotated[str, value("TIME", "Report INVALID if the p99 latency is higher.", group=CHECKING)]
-MaxLoss = Annotated[str, value("TIME", "Accept that a fault loses the writes of this much time, such as 5s.", group=CHECKING)]
+MaxLoss = Annotated[str, value("TIME", "Accept that a fault loses the writes of this much time, such as 5s; or `any`.", group=CHECKING)]
 Consistency = Annotated[
     str, value("MODEL", "Consistency model to check (default: the one that the target or workload specifies).", group=CHECKING)
 ]

@@ -17,6 +17,8 @@ from splitbrain.harness.core.errors import UsageError
 # The limits on what a fault may cost, by their names in plans, schedules and the Python API.
 CAP_SEPARATOR = ", at most "
 LIMITS = ("max_outage", "max_latency", "max_loss")
+ANY_LOSS, ANY_LOSS_S = "any", 1e9  # the value of --max-loss that sets no bound, and its seconds; JSON has no infinity
+BOUND_FACTOR, MIN_BOUND_S = 2, 2  # a suggested bound leaves room for the differences between runs
 _NUMBER = r"\d++(?:\.\d++)?"
 _UNIT = r"(?:ms|s|m|h|T)"
 _TERM = re.compile(rf"({_NUMBER})\s*({_UNIT})?")
@@ -71,6 +73,11 @@ def format_upper_bound(seconds: float) -> str:
     return f"{max(1, math.ceil(round(seconds * 10, 3))) / 10:.1f}"
 
 
+def widen_bound(seconds: float) -> int:
+    """Return the seconds to suggest as a limit for a measured time."""
+    return max(MIN_BOUND_S, math.ceil(BOUND_FACTOR * seconds))
+
+
 def name_limit_option(name: str) -> str:
     """Return the option that sets one of the LIMITS."""
     return "--" + name.replace("_", "-")
@@ -78,6 +85,8 @@ def name_limit_option(name: str) -> str:
 
 def parse_limit(name: str, value: str, failover_s: float = 1.0) -> float | None:
     """Return the seconds of one of the LIMITS, or None if it was not given. Raise UsageError if it is no time."""
+    if (name, value) == ("max_loss", ANY_LOSS):
+        return ANY_LOSS_S
     return parse_seconds(value, failover_s, name_limit_option(name)) if value else None
 
 

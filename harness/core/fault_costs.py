@@ -5,7 +5,9 @@ from __future__ import annotations
 import msgspec
 
 NO_FAULT, NO_FAULT_OCCASION = "no fault", "no fault had been injected"
-LOSS_ACCEPTED, LOSS_NOT_ACCEPTED = "loss-accepted", "loss-not-accepted"  # codes of reasons; the first is also a checker's fact
+# The codes of reasons. The first is also a checker's fact.
+LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, LOSS_UNDECIDED = "loss-accepted", "loss-not-accepted", "loss-undecided"
+ACCEPTING_LIMIT = "accepting-max-loss"  # a fact of the availability checker: the --max-loss with which the run's losses would pass
 
 
 class Outage(msgspec.Struct, omit_defaults=True):

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.core.durations import format_latency, format_upper_bound
-from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, FaultCost, Outage
+from splitbrain.harness.core.fault_costs import ACCEPTING_LIMIT, LOSS_ACCEPTED, FaultCost, Outage
 from splitbrain.harness.core.util.formatting import escape_line, format_count, merge_repeats
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.store.results import Results
@@ -39,8 +39,18 @@ def describe_occasion(row: FaultCost) -> str:
 
 def describe_accepted_loss(results: Results) -> str:
     """Return the statement of a loss that was within its limit, or ""."""
-    statements = ((entry.get("facts") or {}).get(LOSS_ACCEPTED) for entry in results.checkers.values())
-    return str(next(filter(None, statements), ""))
+    return _find_fact(results, LOSS_ACCEPTED)
+
+
+def describe_accepting_option(results: Results) -> str:
+    """Return the option of `run` and `check` with which the run's losses would pass, or ""."""
+    limit = _find_fact(results, ACCEPTING_LIMIT)
+    return f"--max-loss {limit}" if limit else ""
+
+
+def _find_fact(results: Results, name: str) -> str:
+    facts = ((entry.get("facts") or {}).get(name) for entry in results.checkers.values())
+    return str(next(filter(None, facts), ""))
 
 
 def describe_longest_outage(results: Results) -> list[str]:

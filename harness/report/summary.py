@@ -41,7 +41,12 @@ from splitbrain.harness.report.episodes import describe_episodes, describe_place
 from splitbrain.harness.report.example import describe_example, get_missing_item
 from splitbrain.harness.report.expectation import describe_checked, describe_expected, describe_failure, format_model, hint_at_options
 from splitbrain.harness.report.failures import isolate_failure
-from splitbrain.harness.report.fault_costs import describe_accepted_loss, describe_longest_outage, format_cost_table
+from splitbrain.harness.report.fault_costs import (
+    describe_accepted_loss,
+    describe_accepting_option,
+    describe_longest_outage,
+    format_cost_table,
+)
 from splitbrain.harness.report.headline import DETAIL_LABEL, REST_LABEL, arrange_reasons, list_hints
 from splitbrain.harness.report.key_names import find_run_prefix, strip_prefix
 from splitbrain.harness.report.maelstrom_terms import name_wait_option
@@ -317,6 +322,7 @@ def advise_on_violations(results: Results, violations: Violations, example: Anom
     conditional = results.anomalies if example is not None and example.rests_on else []
     yield "assumption", "; ".join(dict.fromkeys(says.removeprefix("assumes that ") for anomaly in conditional for says in anomaly.rests_on))
     yield "fix", [fix.describe() for fix in results.fixes]
+    yield "accept with", describe_accepting_option(results)
     hint = violations.reason.hint if violations.reason is not None else ""
     yield NEXT_STEP_LABEL, hint or advise_on_violation(results, example)
 

@@ -46,7 +46,7 @@ def test_a_cluster_without_volumes_or_restart_policies_fails_and_gets_named_volu
 
 
 @pytest.mark.parametrize(("store", "limit"), [(NO_VOLUMES, "0s"), (NO_VOLUMES, "1h"), (MISPLACED, "1h")])
-def test_erased_data_exceeds_any_limit_on_the_loss(tmp_path, store, limit):
+def test_erased_data_exceeds_every_time_limit_on_the_loss(tmp_path, store, limit):
     assessment = run(tmp_path, store, *ONLY_THE_ROW, "--max-loss", limit)
     assert assessment.exit_code == 1
     assert [DATA_FOLDER in fix.action for fix in assessment.get_part("recreate").results.fixes] == [True]
@@ -71,3 +71,9 @@ def test_a_cache_needs_no_volume(tmp_path):
     own = run(tmp_path, NO_VOLUMES, *ONLY_THE_ROW).get_part("recreate").results
     row = judge_row(Part("cache", "recreate", ""), own, is_cache=True, accepted={})
     assert (format_row_verdict(row, own), row.cures) == ("allowed in a cache", [])
+
+
+def test_a_limit_without_a_bound_accepts_erased_data(tmp_path):
+    assessment = run(tmp_path, NO_VOLUMES, *ONLY_THE_ROW, "--max-loss", "any")
+    assert assessment.exit_code == 0
+    assert assessment.rows["recreate"].lost > 0

@@ -18,27 +18,26 @@ from splitbrain.harness.check.interface.protocol import CheckContext, Checker
 from splitbrain.harness.check.jobs.budget import Job, run_jobs
 from splitbrain.harness.check.jobs.case import AVAILABILITY, Case, CheckRequest
 from splitbrain.harness.check.losses.fault_costs import FaultLoss, add_losses
+from splitbrain.harness.check.losses.load_edges import doubt_length
 from splitbrain.harness.check.losses.loss_division import MAX_PAUSE_S, Stretch, list_stretches
-from splitbrain.harness.check.losses.loss_windows import has_loss_limit
+from splitbrain.harness.check.losses.loss_windows import has_line_with_limit, has_loss_limit
 from splitbrain.harness.check.losses.write_account import may_hide_loss
-from splitbrain.harness.core.durations import format_upper_bound, parse_limit
+from splitbrain.harness.core.durations import ANY_LOSS, ANY_LOSS_S, format_upper_bound, parse_limit
 from splitbrain.harness.core.erasure import read_erasure
-from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, FaultCost
+from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED, LOSS_NOT_ACCEPTED, LOSS_UNDECIDED, FaultCost
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Loss, Reason, Verdict
 from splitbrain.harness.history.history import History
 
-UNDECIDED = "loss-undecided"
 WORKLOAD_HINT = "use --workload set, write-once, list-append, ack-queue or log"
-MIN_SURVIVING_NS = 500_000_000  # a loss has a known length if the writes of this much time before and after it survived
 UNDIVIDED = Reason(
-    UNDECIDED,
+    LOSS_UNDECIDED,
     "writes were lost from one fault into the next, and exceed the accepted loss if one of them lost all",
     hint="leave more time between the faults",
 )
 MAYBE_WITHOUT_FAULT = Reason(
-    UNDECIDED,
+    LOSS_UNDECIDED,
     "writes may have been lost without a fault, and the accepted loss covers only what a fault loses",
     hint="let the load run for longer before the first fault, with --healthy, and between the faults",
 )
@@ -68,7 +67,9 @@ def accept_losses(case: Case, request: CheckRequest, checkers: Mapping[str, Chec
         return verdicts | {name: _report_uncounted(verdict, "this workload cannot count lost writes", WORKLOAD_HINT)}
     if case.context.unfinished:  # an accepted loss may be the cause of any finding
         found = f"it may explain what was found ({', '.join(verdict.broken or verdict.counts)})" if verdict.valid is False else ""
-        return verdicts | {name: Verdict.unknown(UNDECIDED, "a loss cannot be measured without final reads", found, facts=verdict.facts)}
+        return verdicts | {
+            name: Verdict.unknown(LOSS_UNDECIDED, "a loss cannot be measured without final reads", found, facts=verdict.facts)
+        }
     if not verdict.at_end:
         return verdicts | {name: _report_uncounted(verdict, "no acknowledged write was read at the end", "")}
     if verdict.valid is True:
@@ -81,7 +82,7 @@ def accept_losses(case: Case, request: CheckRequest, checkers: Mapping[str, Chec
 def _report_uncounted(verdict: Verdict, why: str, hint: str) -> Verdict:
     if verdict.valid is False:
         return _reject(verdict, f"no loss is accepted, since {why}", hint)
-    return Verdict.unknown(UNDECIDED, f"the accepted loss was not tested, since {why}", hint=hint, facts=verdict.facts)
+    return Verdict.unknown(LOSS_UNDECIDED, f"the accepted loss was not tested, since {why}", hint=hint, facts=verdict.facts)
 
 
 def _reject(verdict: Verdict, why: str, detail: str = "") -> Verdict:
@@ -94,8 +95,9 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
     losses = [loss for counts in verdict.at_end for loss in counts.lost]
     if sum(loss.count for loss in losses) != sum(counts.on_no_node for counts in verdict.at_end):
         return _reject(verdict, "the loss is not accepted, since it could not be dated")
-    if _is_all_erased(case, losses):
-        return _reject(verdict, "no limit covers this loss, since `down` erases all data, however old it is")
+    is_bounded = case.context.max_loss != ANY_LOSS or has_line_with_limit(case.history)
+    if is_bounded and _is_all_erased(case, losses):
+        return _reject(verdict, "no time covers this loss, since `down` erases all data, however old it is")
     if not case.context.is_run:  # a file does not say which fault lost what, so all losses count as one
         rows = [FaultCost("", [], 0.0, None, max_loss_s=parse_limit("max_loss", case.context.max_loss))]
     if not rows:
@@ -115,8 +117,9 @@ def _judge(case: Case, checker: Checker, verdict: Verdict, rows: list[FaultCost]
         types = rest.broken or list(rest.counts)
         example = next((anomaly.message for anomaly in rest.anomalies if anomaly.type in types), "")
         return _reject(verdict, f"that loss is accepted, but it does not explain {_count_types(rest, types)}", example)
-    doubt = _doubt_excess(excessive) or doubt_count(verdict) or _doubt_limits(stretches, limits_s)
-    doubt = doubt or _doubt_age(case, losing, losses) or _doubt_length(case, losses)
+    doubt = _doubt_excess(excessive) or _doubt_count(verdict) or _doubt_limits(stretches, limits_s)
+    if is_bounded:
+        doubt = doubt or _doubt_age(case, losing, losses) or doubt_length(case, losses)
     if doubt:
         return Verdict("unknown", reasons=[doubt], facts=verdict.facts, at_end=verdict.at_end)
     statement = _state_loss(losing, len(fault_losses))
@@ -166,11 +169,11 @@ def _doubt_excess(stretches: Sequence[Stretch]) -> Reason | None:
     return MAYBE_WITHOUT_FAULT if has_no_cause else UNDIVIDED
 
 
-def doubt_count(verdict: Verdict) -> Reason | None:
+def _doubt_count(verdict: Verdict) -> Reason | None:
     """Return a reason if undecided writes may add to the loss, or None."""
     for counts in filter(may_hide_loss, verdict.at_end):
         doubt = counts.doubts[0]
-        return Reason(UNDECIDED, "more writes may be lost than is accepted", doubt.describe(), doubt.hint)
+        return Reason(LOSS_UNDECIDED, "more writes may be lost than is accepted", doubt.describe(), doubt.hint)
     return None
 
 
@@ -180,7 +183,7 @@ def _doubt_limits(stretches: Sequence[Stretch], limits_s: Mapping[int, float]) -
         if loss.injection is not None and loss.exceeds(limits_s[loss.injection.index]):
             headline = f"the loss is accepted for an overlapping fault, but not for its likeliest cause, the fault {loss.injection.f}"
             hint = "give each of these lines the same max_loss, or leave time between them"
-            return Reason(UNDECIDED, headline, f"that was when {loss.row.occasion}", hint)
+            return Reason(LOSS_UNDECIDED, headline, f"that was when {loss.row.occasion}", hint)
     if any(stretch.may_exceed() for stretch in stretches):
         return UNDIVIDED
     return None
@@ -207,25 +210,7 @@ def _doubt_age(case: Case, rows: Sequence[FaultCost], losses: Sequence[Loss]) ->
         latest = case.history.ops[max(set(loss.candidates).intersection(row.ops))]
         if loss.between_s[0] > too_old_s and latest.time / 1e9 > too_old_s:
             headline = f"the fault {latest.f} may have lost writes that were older than the accepted loss"
-            return Reason(UNDECIDED, headline, f"that was when {row.occasion}", "leave time between the faults")
-    return None
-
-
-def _doubt_length(case: Case, losses: Sequence[Loss]) -> Reason | None:
-    """Return a reason if only the beginning or the end of the load has kept a loss short, or None."""
-    if not losses:
-        return None
-    outline = case.history.outline
-    first_lost, last_lost = min(loss.ops[0] for loss in losses), max(loss.ops[1] for loss in losses)
-    final_start = min((phase.start for phase in case.context.phases if phase.name == "final"), default=inf)
-    is_alike = (outline.kind == outline.kind[last_lost]) & (outline.f == outline.f[last_lost]) & (outline.time < final_start)
-    acknowledged_at = outline.time[is_alike]
-    if acknowledged_at.max(initial=outline.time[last_lost]) - outline.time[last_lost] < MIN_SURVIVING_NS:
-        headline = "writes were still being lost when the load ended, so the loss may exceed the accepted one"
-        return Reason(UNDECIDED, headline, hint="let the load go on for longer after the last fault, with --time-limit")
-    if outline.time[first_lost] - acknowledged_at.min() < MIN_SURVIVING_NS:
-        headline = "even the first writes of the load were lost, so the fault may lose more than is accepted"
-        return Reason(UNDECIDED, headline, hint="let the load run for longer than the accepted loss before the first fault, with --healthy")
+            return Reason(LOSS_UNDECIDED, headline, f"that was when {row.occasion}", "leave time between the faults")
     return None
 
 
@@ -256,7 +241,8 @@ def _state_loss(rows: Sequence[FaultCost], fault_count: int) -> str:
         return "accepted loss: writes that were read, but never acknowledged"
     worst = max(rows, key=lambda row: row.loss_s or 0.0)
     writes = format_count(sum(row.lost or 0 for row in rows), "acknowledged write")
-    length = f"{format_upper_bound(worst.loss_s or 0.0)} s (limit {worst.max_loss_s:g} s)"
+    limit = "no limit" if worst.max_loss_s == ANY_LOSS_S else f"limit {worst.max_loss_s:g} s"
+    length = f"{format_upper_bound(worst.loss_s or 0.0)} s ({limit})"
     if fault_count > 1:
         return f"accepted loss: {writes} under {fault_count} faults, each time within {length}"
     return f"accepted loss: {writes} in {length}" + (f" when {worst.occasion}" if worst.occasion else "")

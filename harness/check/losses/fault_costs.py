@@ -14,6 +14,7 @@ from typing import NamedTuple
 import msgspec
 
 from splitbrain.harness.check.jobs.case import Case
+from splitbrain.harness.check.losses.accepting_limit import add_accepting_limit
 from splitbrain.harness.check.losses.loss_windows import LAG_NS
 from splitbrain.harness.check.losses.write_account import may_hide_loss
 from splitbrain.harness.core.behind import find_behind_event
@@ -94,6 +95,7 @@ def add_fault_costs(case: Case, results: Results) -> None:
     if behind := find_behind_event(case.context.events):
         results.tested["application"] = behind["application"]
     _add_counted_losses(results, case.history)
+    add_accepting_limit(case, results)
     if doubled and results.availability:
         _add_doubled(results.availability, _list_completion_times(case, doubled[0]))
 

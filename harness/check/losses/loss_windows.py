@@ -71,9 +71,12 @@ def find_losses(gaps: Iterable[Gap], history: History, context: CheckContext, ke
 
 def has_loss_limit(history: History, context: CheckContext) -> bool:
     """Return whether --max-loss or a line of the schedule accepts a loss."""
-    if context.max_loss:
-        return True
-    return context.is_run and any(isinstance(op.value, dict) and "max_loss_s" in op.value for op in history.of_nemesis())
+    return bool(context.max_loss) or (context.is_run and has_line_with_limit(history))
+
+
+def has_line_with_limit(history: History) -> bool:
+    """Return whether a line of a run's schedule has a limit of its own on the loss."""
+    return any(isinstance(op.value, dict) and "max_loss_s" in op.value for op in history.of_nemesis())
 
 
 class _Dating:

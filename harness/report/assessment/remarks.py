@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import math
 import re
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -13,6 +12,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost, measure_longest_outage
 from splitbrain.harness.check.assessment import lacks_only_time
+from splitbrain.harness.core.durations import widen_bound
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.fix_steps import STEPS_LABEL
@@ -43,8 +43,6 @@ from splitbrain.harness.store.results import Results
 ACCEPT_LABEL = "to accept"
 ACCEPT_HINT = "# to live with a finding, put its line in a TOML file\n# and run again with --accept FILE; a bound is optional"
 TIMES_EXPLAINED = "the outage is how long no write succeeded, and the recovery counts from the failure's end"
-BOUND_FACTOR = 2  # a suggested bound leaves room for the differences between runs
-MIN_BOUND_S = 2
 MAX_CLAUSES = 3
 
 
@@ -318,11 +316,7 @@ def _suggest_bound(finding: RowFinding, row: AssessedRow, own: Results) -> str:
     """Return a bound that this run keeps, or "" if the finding's size depends only on the load."""
     is_lost_everywhere = not any(counts.on_some_nodes for counts in own.at_end)
     if finding.type == LOST_WRITE and row.loss_s is not None and is_lost_everywhere:
-        return f'max_loss = "{_widen(row.loss_s)}s"'
+        return f'max_loss = "{widen_bound(row.loss_s)}s"'
     if finding.type in OUTAGE_TYPES and (down_s := measure_longest_outage(own)) is not None:
-        return f'max_outage = "{_widen(down_s)}s"'
+        return f'max_outage = "{widen_bound(down_s)}s"'
     return f"max_count = {finding.count}" if finding.type == NOT_RECOVERED else ""
-
-
-def _widen(seconds: float) -> int:
-    return max(MIN_BOUND_S, math.ceil(BOUND_FACTOR * seconds))

@@ -20,7 +20,7 @@ WARNINGS = frozenset(
 CAUSES = frozenset({"likely cause", "timeline", "node logs", "two primaries", "commands"})
 GAPS = frozenset({"not tested", "not exercised", "left out"})
 EXAMPLE = frozenset({"example"})
-ADVICE = frozenset({"fix", "next step"})
+ADVICE = frozenset({"fix", "accept with", "next step"})
 RUN_LIMIT = "a test can show that a bug exists, but not that none does: another seed, other faults or a longer run may find one"
 FILE_LIMIT = "the verdict covers only the operations in this history"
 
