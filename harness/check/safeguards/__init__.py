@@ -1,1 +1,1 @@
-"""Withdraws or qualifies a verdict that may rest on the harness, the cluster or an assumption instead of the system."""
+"""Tests whether a verdict rests on something other than the system: an assumption, the order of lines, or a doubtful answer."""

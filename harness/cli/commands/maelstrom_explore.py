@@ -27,10 +27,11 @@ from splitbrain.harness.core.errors import (
     format_error,
     summarize_error,
 )
+from splitbrain.harness.core.rulings import Doubt, Ruling, decide
 from splitbrain.harness.core.undecided import Undecided, select_commonest
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.util.platforms import require_linux
-from splitbrain.harness.core.verdict import SCHEMA_VERSION
+from splitbrain.harness.core.verdict import OTHER_REASON, SCHEMA_VERSION, Reason
 from splitbrain.harness.experiments.single_run import run_plan
 from splitbrain.harness.maelstrom.explore.order import Order
 from splitbrain.harness.maelstrom.explore.record import played_orders
@@ -125,11 +126,12 @@ def _report_no_anomaly(exploration: ExploreResult, plan: Plan, as_json: bool, ju
         headline = f"no operation succeeded in {totals}, so nothing was observed"
         notes = ["if the nodes need more than a few seconds to start, such as for an election, test them without --explore"]
     notes += [f"one such order is stored in {exploration.folder}"] if exploration.folder else []
+    rulings: list[Ruling] = [] if valid else [Doubt("explore", Reason(OTHER_REASON, headline))]
+    results = Results(SCHEMA_VERSION, exploration.folder or "--explore", decide(rulings).valid, headline, notes=notes, rulings=rulings)
     if as_json:
-        print(msgspec.json.encode({"valid": valid or "unknown", **msgspec.to_builtins(exploration)}).decode(), flush=True)
+        print(msgspec.json.encode({"valid": results.valid, **msgspec.to_builtins(exploration)}).decode(), flush=True)
     else:
-        print("\n  ".join([f"{'VALID  ' if valid else 'UNKNOWN'}  {headline}", *notes]), flush=True)
-    results = Results(SCHEMA_VERSION, exploration.folder or "--explore", valid or "unknown", headline, notes=notes)
+        print("\n  ".join([f"{results.label:<7}  {headline}", *notes]), flush=True)
     report_to_ci([(results, exploration.took_s)], junit, as_json, plan)
     return results.exit_code
 
