@@ -13,24 +13,24 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from splitbrain.harness.check.assessed_row import NOT_PLAYED, judge_row
+from splitbrain.harness.check.assessment_rules import ASSESSMENT_RULES, EPISODES_UNDECIDED, Played, describe_absence, lacks_only_time
 from splitbrain.harness.check.remedies.fixes import list_open_risks
 from splitbrain.harness.check.restarts.left_broken import LEFT_BROKEN
+from splitbrain.harness.check.row_verdict import ACCEPT, CACHE, JudgedRow, Try, judge_row
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.overload import describe_overload
 from splitbrain.harness.core.protocols.applying import APPLY
-from splitbrain.harness.core.verdict import CUT_SHORT, SCHEMA_VERSION, Anomaly, Reason
+from splitbrain.harness.core.rulings import Decision, Doubt, Ruling, Waiver, assign_part, decide
+from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, AssessmentRecord, Part, locate_part, read_assessment
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import is_regular_file
 from splitbrain.harness.store.results import Results
 
-EPISODES_UNDECIDED = "episodes-undecided"
-# More time would have settled these reasons of the episodes. The last two are remarks, and no doubts.
-LACK_OF_TIME = frozenset({"fault-not-tested", "not-exercised", "idle-line", "too-few-operations", "allowed-anomalies", "loss-accepted"})
+FIRST_TRY = "(first try)"
 _SEVERITY: dict[bool | str, int] = {True: 0, "unknown": 1, False: 2}
 Item = TypeVar("Item")
 
@@ -43,7 +43,7 @@ def check_assessment(folder: Path, check_part: Callable[[Path], Results], has_lo
     if has_loss_limit:
         record.services = [replace(service, cache="") for service in record.services]
     parts = {}
-    for part in record.parts:
+    for part in (*record.parts, *record.first_tries):
         path = locate_part(folder, part.folder)
         if path is None or not _has_history(path):
             continue
@@ -62,40 +62,41 @@ def _has_history(folder: Path) -> bool:
 
 def judge_assessment(folder: Path, record: AssessmentRecord, parts: Mapping[str, Results]) -> Results:
     """Return the results of the whole assessment. `parts` has the results of each `Part.folder` that has any."""
-    caches = {service.name for service in record.services if service.cache}
     assessed = Assessed(list(record.services), override=record.override, untested=list(record.untested))
-    rows = []
+    rows: list[AssessedRow] = []
+    rulings: list[Ruling] = []
     for part in record.parts:
         own = parts.get(part.folder)
         if own is not None and _has_row(part, own):
-            row = judge_row(part, own, part.service in caches, record.accepted)
-            has_old_settings = part.failure == APPLY  # its advice could be what the override has just done
-            if row.lost == 0 and part.service not in caches and not has_old_settings:
-                row.risks = _list_risks(folder, part, own)
-            rows.append(row)
+            judged = _judge_part(record, part, own)
+            judged.row.risks = _list_risks(folder, record, judged.row, own)
+            rows.append(judged.row)
+            rulings += judged.rulings
         else:
             assessed.not_played.append(_explain_absence(part))
-    ranked = sorted(rows, key=lambda row: _rank(row, record.leading), reverse=True)
-    results = _combine_parts(folder, ranked, parts)
-    _add_side_effects(results, list(parts.values()))
-    _join_overloads(results, folder, rows)
-    results.warnings += _list_aftermaths(record, rows)
-    results.notes = [*record.notes, *results.notes]
+            rulings += assign_part(own.rulings if own is not None else (), part.folder)
+    for part in record.first_tries:
+        if (own := parts.get(part.folder)) is None:
+            assessed.not_played.append(replace(part, not_played="its first try cannot be checked", is_missing=True))
+            continue
+        judged = _judge_part(record, replace(part, says=f"{part.says} {FIRST_TRY}"), own)
+        rulings += judged.rulings
+        if judged.row.findings or judged.row.lost or judged.row.valid is not True:
+            assessed.first_tries.append(judged.row)
+    played = Played(record, rows, assessed.not_played)
+    rulings += [ruling for rule in ASSESSMENT_RULES for ruling in rule(played)]
+
+    results = _combine(folder, record, [*rows, *assessed.first_tries], parts, assessed)
     results.assessment = [row for row in rows if row.failure != EPISODES]
-    results.assessed = assessed
     assessed.episodes = [row for row in rows if row.failure == EPISODES]
-    assessed.leading = ranked[0].part if ranked else ""
-    found = {finding.name for row in rows for finding in row.findings}
-    assessed.unused = [name for name in record.accepted if name not in found]
-    if record.interrupted:
-        results.cut_short = results.cut_short or "the assessment was interrupted"
-    _decide(results, assessed, record.interrupted, list(parts.values()))
+    results.rulings = list(dict.fromkeys(rulings))
+    results.valid = (decision := decide(results.rulings)).valid
+    _add_reasons(results, record, decision, [*rows, *assessed.first_tries])
     return results
 
 
-def lacks_only_time(row: AssessedRow) -> bool:
-    """Return whether these are episodes that found nothing, but were too short for a verdict of their own."""
-    return row.failure == EPISODES and row.valid == "unknown" and all(reason.code in LACK_OF_TIME for reason in row.reasons)
+def _judge_part(record: AssessmentRecord, part: Part, results: Results) -> JudgedRow:
+    return judge_row(Try(part, results, record.is_cache(part.service), record.accepted))
 
 
 def _has_row(part: Part, results: Results) -> bool:
@@ -104,19 +105,35 @@ def _has_row(part: Part, results: Results) -> bool:
     return results.valid is not None and not part.not_played and not part.is_missing
 
 
-def _list_risks(folder: Path, part: Part, results: Results) -> list[Fix]:
-    """Return the settings by which a failure can lose writes, unless they are among its fixes already."""
-    run, failure = locate_part(folder, part.folder), find_failure(part.failure)
+def _combine(
+    folder: Path, record: AssessmentRecord, rows: Sequence[AssessedRow], parts: Mapping[str, Results], assessed: Assessed
+) -> Results:
+    """Return all of the results but the verdict and the rows."""
+    ranked = sorted(rows, key=lambda row: _rank(row, record.leading), reverse=True)
+    results = _combine_parts(folder, ranked, parts)
+    replaced = {part.folder for part in record.first_tries} - results.parts.keys()
+    _add_side_effects(results, [own for name, own in parts.items() if name not in replaced])
+    _join_overloads(results, folder, rows)
+    results.notes = [*record.notes, *results.notes]
+    results.assessed = assessed
+    assessed.leading = ranked[0].part if ranked else ""
+    found = {finding.name for row in rows for finding in row.findings}
+    assessed.unused = [name for name in record.accepted if name not in found]
+    if record.interrupted:
+        results.cut_short = results.cut_short or "the assessment was interrupted"
+    return results
+
+
+def _list_risks(folder: Path, record: AssessmentRecord, row: AssessedRow, results: Results) -> list[Fix]:
+    """Return the settings by which a failure that has lost nothing can lose writes, unless they are among its fixes already."""
+    has_old_settings = row.failure == APPLY  # its advice could be what the override has just done
+    if row.lost != 0 or record.is_cache(row.service) or has_old_settings:
+        return []
+    run, failure = locate_part(folder, row.part), find_failure(row.failure)
     if run is None or failure is None:
         return []
     named = {fix.action for fix in results.fixes}
     return [risk for risk in list_open_risks(run, failure) if risk.action not in named]
-
-
-def _list_aftermaths(record: AssessmentRecord, rows: Sequence[AssessedRow]) -> list[str]:
-    """Return what else went wrong with the invalid rows, such as a system that stayed unhealthy. Other rows say that themselves."""
-    invalid = {row.part for row in rows if row.valid is False}
-    return [text for part in record.parts if part.folder in invalid for text in (part.not_played, part.unhealthy) if text]
 
 
 def _explain_absence(part: Part) -> Part:
@@ -133,57 +150,39 @@ def _rank(row: AssessedRow, linked: str) -> tuple[float, ...]:
     return row.part == linked, severity, row.lost or 0, len(row.findings), is_episodes and row.valid is True, row.writes_down_s or 0.0
 
 
-def _decide(results: Results, assessed: Assessed, is_interrupted: bool, parts: Sequence[Results]) -> None:
-    rows = [*results.assessment, *assessed.episodes]
-    if failed := [row for row in rows if row.valid is False]:
-        results.valid = False
-        results.set_reasons(*_unite(results.parts[row.part].list_reasons() for row in failed))
+def _add_reasons(results: Results, record: AssessmentRecord, decision: Decision, rows: Sequence[AssessedRow]) -> None:
+    """Say why the verdict is what it is, and what it does not cover."""
+    doubts = sorted(decision.doubts, key=lambda doubt: doubt.reason.code != LEFT_BROKEN)  # that is about the user's own project
+    reasons = [_name_part(doubt, record) for doubt in doubts]
+    if decision.valid is False:
+        violations = _unite(results.parts[row.part].list_reasons() for row in rows if row.valid is False)
+        results.set_reasons(*violations, *reasons)
         return
-    others = [doubt for doubt in _list_doubts(results, assessed, is_interrupted) if doubt.code != LEFT_BROKEN]
-    doubts = [*_list_broken_containers(parts), *others]
-    results.valid = "unknown" if doubts else True
     if doubts:
         results.holds = []
-    results.set_reasons(*doubts, *_list_limits(results, assessed))
+    results.set_reasons(*reasons, *_list_limits(results, rows))
 
 
-def _list_broken_containers(parts: Sequence[Results]) -> Iterator[Reason]:
-    """Yield what any part has broken in the user's own project, even one without a row, or one whose findings are accepted."""
-    for own in parts:
-        if entry := own.checkers.get(LEFT_BROKEN):
-            yield next((reason for reason in own.reasons if reason.code == LEFT_BROKEN), Reason(LEFT_BROKEN, entry["reason"]))
+def _name_part(doubt: Doubt, record: AssessmentRecord) -> Reason:
+    """Return the reason of a doubt, with the row that it is about."""
+    for part in (*record.parts, *record.first_tries):
+        if doubt.part and part.folder == doubt.part and doubt.reason.code != LEFT_BROKEN:
+            return replace(doubt.reason, headline=f"{part.failure} in {part.service}: {doubt.reason.headline}")
+    return doubt.reason
 
 
-def _list_doubts(results: Results, assessed: Assessed, is_interrupted: bool) -> Iterator[Reason]:
-    if is_interrupted:
-        yield Reason(CUT_SHORT, "the assessment was interrupted")
-    for row in (*results.assessment, *assessed.episodes):
-        if not lacks_only_time(row):
-            yield from (replace(reason, headline=f"{row.failure} in {row.service}: {reason.headline}") for reason in row.reasons)
-    yield from (_describe_absence(part) for part in assessed.not_played if part.is_missing)
-    # On a running project, the gate may withhold every row, and still leave faults for the episodes.
-    if not results.assessment and not any(row.valid is True for row in assessed.episodes):
-        yield Reason(NOT_PLAYED, "no failure was played")
-
-
-def _list_limits(results: Results, assessed: Assessed) -> Iterator[Reason]:
+def _list_limits(results: Results, rows: Sequence[AssessedRow]) -> Iterator[Reason]:
     """Yield what a verdict without a violation does not cover."""
-    for row in (*results.assessment, *assessed.episodes):
-        for finding in row.findings:
-            code = "cache-loss" if finding.is_cache_loss else "finding-accepted"
-            yield Reason(code, f'"{finding.name}" fails nothing', finding.accepted or "the service is a cache")
-        if lacks_only_time(row):
-            yield Reason(EPISODES_UNDECIDED, f"the episodes found nothing in {row.service}, but were too short for a verdict")
+    assert results.assessed is not None
+    waivers = [ruling for ruling in results.rulings if isinstance(ruling, Waiver)]
+    yield from (waiver.reason for waiver in waivers if waiver.rule in (ACCEPT, CACHE) or waiver.reason.code == EPISODES_UNDECIDED)
+    for row in rows:
         own = results.parts[row.part]
         if own.valid is True:
             yield from own.reasons
         elif row.valid is True:
             yield from (reason for reason in own.reasons if reason.code == "loss-accepted")
-    yield from (_describe_absence(part) for part in assessed.not_played if not part.is_missing)
-
-
-def _describe_absence(part: Part) -> Reason:
-    return Reason(NOT_PLAYED, f"{part.failure} in {part.service} was not tested", part.not_played)
+    yield from (describe_absence(part) for part in results.assessed.not_played if not part.is_missing)
 
 
 def _combine_parts(folder: Path, rows: Sequence[AssessedRow], parts: Mapping[str, Results]) -> Results:

@@ -48,7 +48,7 @@ class AssessedRow(msgspec.Struct):
     new_primary    the node that took over
     recovered_s    the seconds from the end of the failure until all nodes were ready; null if that was not observed
     not_recovered  the nodes that stayed broken
-    reasons        why it is unknown
+    reasons        what is undecided; an invalid row can have some too
     risks          if nothing was lost: the settings by which this failure can lose writes all the same
     left_down      the services that Docker would have left down; `recovered_s` then counts from their start by Splitbrain
     stays_down     writes resumed only because Splitbrain started those, so `writes_down_s` is only a lower bound
@@ -93,6 +93,7 @@ class Assessed(msgspec.Struct):
     override    the fixes as a Compose override
     unused      the accepted findings that did not occur
     untested    the project's other data services
+    first_tries  the earlier runs of rows that were played again, if they saw something that load does not explain
     """
 
     services: list[AssessedService]
@@ -102,3 +103,4 @@ class Assessed(msgspec.Struct):
     override: Override | None = None
     unused: list[str] = []
     untested: list[UntestedService] = []
+    first_tries: list[AssessedRow] = []

@@ -63,6 +63,8 @@ class Part(msgspec.Struct, omit_defaults=True):
     is_missing    it applies to the system and was allowed, but has no verdict; the assessment then cannot be valid
     unhealthy     what was still wrong with the system after its run; its row then cannot be valid
     steps         the fault of each step, if the failure has several
+    set_aside     for a first try: why its row was played again
+    was_overloaded  for a first try: the machine was overloaded during it
     """
 
     service: str
@@ -73,6 +75,8 @@ class Part(msgspec.Struct, omit_defaults=True):
     is_missing: bool = False
     unhealthy: str = ""
     steps: list[str] = []
+    set_aside: str = ""
+    was_overloaded: bool = False
 
 
 class Acceptance(msgspec.Struct, omit_defaults=True):
@@ -91,6 +95,7 @@ class AssessmentRecord(msgspec.Struct):
     accepted  the lines of --accept, by the name of their finding
     finished  false while the command runs, and if it was killed
     leading   once it is finished: the part whose files are also at the top of the folder
+    first_tries  the runs of rows that were played again; what they have seen counts too
     """
 
     services: list[AssessedService]
@@ -103,6 +108,11 @@ class AssessmentRecord(msgspec.Struct):
     finished: bool = False
     leading: str = ""
     untested: list[UntestedService] = []
+    first_tries: list[Part] = []
+
+    def is_cache(self, name: str) -> bool:
+        """Return whether this service may lose writes."""
+        return any(service.name == name and service.cache for service in self.services)
 
 
 def write_assessment(folder: Path, record: AssessmentRecord) -> None:

@@ -138,7 +138,7 @@ class Results(msgspec.Struct):
     rulings: list[Ruling] = []
 
     def __post_init__(self) -> None:
-        rows = [*self.assessment, *(self.assessed.episodes if self.assessed else ())]
+        rows = [*self.assessment, *(self.assessed.episodes + self.assessed.first_tries if self.assessed else ())]
         if any(row.part not in self.parts for row in rows):  # a stored file then counts as damaged
             raise ValueError("a row of the assessment has no part")
 

@@ -4,6 +4,8 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import Case, CheckRequest
 from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.check.rules.catalog import RULE_FAILED, apply_rules
+from splitbrain.harness.core.checker_rulings import list_rulings
+from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import combine_verdicts
 
@@ -15,3 +17,10 @@ def decide_on(verdicts, events=(), *, history=None, context=None, checkers=None,
     rulings = apply_rules(Evidence(case, CheckRequest(), checkers or {}, verdicts))
     assert not [ruling for ruling in rulings if ruling.rule == RULE_FAILED], rulings
     return combine_verdicts(case.path, verdicts, "", [], rulings)
+
+
+def add_rulings(results):
+    """Give made-up results the rulings of one checker with their verdict, in place of any others. Return them."""
+    fields = ("valid", "reason", "reasons", "anomalies", "counts", "broken", "at_end")
+    results.rulings = list_rulings("made-up", Verdict(**{name: getattr(results, name) for name in fields}))
+    return results

@@ -12,6 +12,7 @@ target        the store as a target, with its client
 cluster       the cluster and its copies
 clock         the virtual clock
 running       runs the command
+company       lets an assessment's rows count as played beside others
 series        runs `search` and `shrink`
 random_runs   draws a store and a schedule from a seed
 comparison    holds a run's results against the truth

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import shutil
 import tempfile
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Collection, Iterator, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -29,15 +29,16 @@ from testkit.simulation.faults import SimulatedFaults
 from testkit.simulation.recreation import SimulatedRecreator
 from testkit.simulation.restarts import SimulatedRestarter
 from testkit.simulation.servers import DOWN, Server
-from testkit.simulation.stores import STUCK_LINE, Store
+from testkit.simulation.stores import CRASH_LINE, STUCK_LINE, Mishap, Store
 from testkit.simulation.target import CONTROLLER_PROGRAM, PROGRAM
 from testkit.simulation.truth import write_truth
-from testkit.simulation.world import World, load_world, open_world, save_world
+from testkit.simulation.world import TICK_S, World, load_world, open_world, save_world
 
 CLUSTER = f"{__name__}:SimulatedCluster"
 STORE_KEY, PROJECT = "x-store", "simulation"
 WORLD_FILE = "world"
 RETRY_S = 1.0  # how often a stuck node logs its line
+WRITES_BEFORE_MISHAP = 10
 
 
 class Project:
@@ -116,7 +117,11 @@ class SimulatedCluster(ClusterDefaults):
             self._log(node.name, "ready to accept connections")
         self._spec.emit(POLICIES_EVENT, msgspec.to_builtins(await self.restarter.describe_host()))
         self._tasks.append(asyncio.create_task(self._log_retries()))
-        if self.world.store.overloaded:
+        is_first_run = len(list(self._spec.logs.parent.parent.glob("*/plan.toml"))) == 1
+        mishaps = self.world.store.mishaps if is_first_run else ()
+        if mishaps:
+            self._tasks.append(asyncio.create_task(self._cause_mishaps(mishaps)))
+        if self.world.store.overloaded or "overload" in mishaps:
             self._tasks.append(asyncio.create_task(self._report_overload()))
 
     async def status(self, node: str) -> Status:
@@ -147,6 +152,15 @@ class SimulatedCluster(ClusterDefaults):
             for server in self.world.servers.values():
                 if server.is_stuck and not self.world.conditions.has(DOWN, server.name):
                     self._log(server.name, STUCK_LINE)
+
+    async def _cause_mishaps(self, mishaps: Collection[Mishap]) -> None:
+        while self.world.count_writes() < WRITES_BEFORE_MISHAP:
+            await asyncio.sleep(TICK_S)
+        if "crash" in mishaps:
+            self._log(self.nodes[0].name, CRASH_LINE)
+            self.world.note_crash(self.nodes[0].name)
+        if "loss" in mishaps:
+            self.world.forget_write(WRITES_BEFORE_MISHAP // 2)
 
     async def _report_overload(self) -> None:
         while True:

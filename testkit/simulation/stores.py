@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Literal
+
 import msgspec
 
 FAILOVER_S = 2.0  # without word from a primary for this long, its followers elect another
@@ -11,6 +13,8 @@ SYNC_LAG_S = 0.6  # how old it is when it reaches the disk, unless the server wa
 NEWS_LAG_S = 0.3  # how long a deposed primary is in touch with the others before it learns of its successor
 START_S = 0.5  # from the start of a server until it answers
 STUCK_LINE = "no base backup, trying again"
+CRASH_LINE = "LOG:  WAL writer process (PID 15) was terminated by signal 11: Segmentation fault"
+Mishap = Literal["overload", "crash", "loss"]
 
 
 class Store(msgspec.Struct, frozen=True, kw_only=True):
@@ -51,6 +55,7 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     names_shards   its target tells the run which nodes form a shard
     misses_first_poll  the last shard does not answer the first poll for the primaries
     overloaded     the machine reports that it lacks CPU all the time
+    mishaps        what goes wrong in the first run of an assessment, and never again
     """
 
     nodes: int = 3
@@ -88,3 +93,4 @@ class Store(msgspec.Struct, frozen=True, kw_only=True):
     names_shards: bool = True
     misses_first_poll: bool = False
     overloaded: bool = False
+    mishaps: tuple[Mishap, ...] = ()

@@ -44,6 +44,7 @@ class Truth(msgspec.Struct):
     read_ages  for each answered read but the samples: how long before it the oldest write that it missed was acknowledged, or 0.
                Lost writes do not count
     left_down  the nodes that no restart policy started after a reboot
+    crashed    the nodes in which a process crashed without a fault
     """
 
     acknowledged: int = 0
@@ -55,6 +56,7 @@ class Truth(msgspec.Struct):
     stuck: list[str] = []
     read_ages: list[float] = []
     left_down: list[str] = []
+    crashed: list[str] = []
 
 
 def update_periods(periods: list[Period], current: set[tuple[int, str]], now_s: float) -> None:

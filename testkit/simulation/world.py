@@ -60,6 +60,23 @@ class World:
         """Record that these nodes had to be started by hand."""
         self._truth.left_down += nodes
 
+    def note_crash(self, node: str) -> None:
+        """Record that a process of this node crashed by itself."""
+        self._truth.crashed.append(node)
+
+    def count_writes(self) -> int:
+        """Return how many writes this run has had acknowledged."""
+        return len(self._writes)
+
+    def forget_write(self, number: int) -> None:
+        """Let all servers drop one of this run's writes, as a bug would."""
+        write = self._writes[number]
+        write.lost_at = self.conditions.now
+        for server in self.servers.values():
+            if write in server.log:
+                server.synced -= server.log.index(write) < server.synced
+                server.log.remove(write)
+
     def _describe_loss(self, write: Write) -> LostWrite:
         faults = sorted(map(int, write.lost_to))
         return LostWrite(write.node, write.at - self._origin, write.lost_at - self._origin, faults, write.was_unsynced)

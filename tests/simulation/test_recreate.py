@@ -5,7 +5,7 @@ import json
 import pytest
 
 import splitbrain as sb
-from splitbrain.harness.check.assessed_row import judge_row
+from splitbrain.harness.check.row_verdict import Try, judge_row
 from splitbrain.harness.core.protocols.recreation import RECREATION_DOUBT
 from splitbrain.harness.report.assessment.rows import format_row_verdict
 from splitbrain.harness.store.assessment import Part
@@ -69,7 +69,7 @@ def test_the_finding_does_not_stop_the_episodes(tmp_path):
 
 def test_a_cache_needs_no_volume(tmp_path):
     own = run(tmp_path, NO_VOLUMES, *ONLY_THE_ROW).get_part("recreate").results
-    row = judge_row(Part("cache", "recreate", ""), own, is_cache=True, accepted={})
+    row = judge_row(Try(Part("cache", "recreate", ""), own, is_cache=True, accepted={})).row
     assert (format_row_verdict(row, own), row.cures) == ("allowed in a cache", [])
 
 

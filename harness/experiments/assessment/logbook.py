@@ -10,10 +10,11 @@ from pathlib import Path
 from splitbrain.harness.check.assessment import judge_assessment
 from splitbrain.harness.clusters.admission import print_notices
 from splitbrain.harness.core.masking import mask
+from splitbrain.harness.experiments.assessment.disturbance import mark_first_try
 from splitbrain.harness.experiments.assessment.parts import NOT_REACHED
 from splitbrain.harness.experiments.assessment.player import Attempt, Unfit
 from splitbrain.harness.experiments.single_run import CRASH_FILE, RunEnd
-from splitbrain.harness.report.assessment.rows import format_progress, get_assessed, name_row
+from splitbrain.harness.report.assessment.rows import format_progress, list_played, name_row
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import AssessmentRecord, Part, write_assessment
 from splitbrain.harness.store.files import replace_file
@@ -21,7 +22,6 @@ from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import report_write_errors
 
 STOPPED_ON_ANOMALY = "--stop-on-anomaly ended the run"
-SET_ASIDE_FOLDER = "set-aside"
 
 
 class Logbook:
@@ -78,25 +78,25 @@ class Logbook:
             self.give_up(STOPPED_ON_ANOMALY)
 
     def restore(self, row: Part) -> None:
-        """Let a row wait again, as it was before an attempt that does not count."""
+        """Let a row wait again, as it was before an attempt."""
         self.update(row)
         if self.has_stopped:
             self.give_up(STOPPED_ON_ANOMALY)
 
     def set_aside(self, row: Part, attempt: Attempt, why: str) -> None:
-        """Restore a row, and move the run of its attempt out of the parts. The verdict still names a violation in it."""
+        """Let a row wait again, and keep its attempt as a first try, whose rulings count too."""
         self.warned.update(attempt.warnings)
+        part, own = mark_first_try(attempt.part, why), attempt.results
+        if own is not None:
+            self.results[part.folder] = own
+            self.record.first_tries.append(part)
+            found = f" had {', '.join(own.broken)} and" if own.broken else ""
+            self.record.notes.append(f"{row.failure} in {row.service}{found} was set aside, because {why}; that run is in {part.folder}")
         self.restore(row)
-        name = name_row(judge_assessment(self.folder, self.record, self.results), row)
-        self.say(f"{name}: set aside until it can be played alone, because {why}")
-        run = self.folder / attempt.part.folder
-        kept = Path(SET_ASIDE_FOLDER, run.name)
-        with report_write_errors(self.folder.parent, "the assessment has ended"):
-            (self.folder / SET_ASIDE_FOLDER).mkdir(exist_ok=True)
-            run.rename(self.folder / kept)
-        if attempt.results is not None and attempt.results.valid is False:
-            found = f"{row.failure} in {row.service} was invalid beside other rows ({', '.join(attempt.results.broken)})"
-            self.record.notes.append(f"{found}, which does not count, because {why}; that run is in {kept}")
+        results = judge_assessment(self.folder, self.record, self.results)
+        self.say(f"{name_row(results, row)}: to be played again alone, because {why}")
+        if part.folder in results.parts:
+            self.conclude_row(part)
 
     def give_up(self, reason: str, service: str = "") -> None:
         """Record why the remaining rows, of one service or of all, are not played."""
@@ -121,9 +121,8 @@ class Logbook:
         return mask(f"Splitbrain itself failed: {summary}; please report {CRASH_FILE}")
 
     def list_judged_parts(self) -> list[AssessedRow]:
-        """Return the rows so far, and the runs of episodes."""
-        results = judge_assessment(self.folder, self.record, self.results)
-        return [*results.assessment, *get_assessed(results).episodes]
+        """Return the rows so far, the runs of episodes, and the first tries that count."""
+        return list_played(judge_assessment(self.folder, self.record, self.results))
 
     def store(self) -> None:
         """Write the record. Raise SetupError if that fails."""

@@ -1,7 +1,7 @@
 """Hands the waiting rows to several lanes (`lane.py`), and enters what they report.
 
 It leaves some rows waiting, for the command to play alone afterwards: those that load may have disturbed, and those that an error has
-broken off. So neither ever decides a verdict here.
+broken off. A loss or a crash that such a first try has seen still counts.
 """
 
 from __future__ import annotations
@@ -14,6 +14,10 @@ from dataclasses import dataclass
 from functools import partial
 from multiprocessing.connection import wait
 
+from msgspec.structs import replace
+
+from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.jobs.case import Budget, CheckRequest
 from splitbrain.harness.core.util.hangup import note_interruption
 from splitbrain.harness.core.util.interrupts import SIGNALS
 from splitbrain.harness.core.util.machine_load import CpuMeter
@@ -39,6 +43,7 @@ from splitbrain.harness.experiments.search.capacity import TARGET_BUSY
 from splitbrain.harness.store.assessment import Part
 
 TICK_S = 0.5
+BROKEN_OFF = "its run was broken off"
 GIVEN_UP = Unfit("its copy was given up", is_routine=True)
 
 
@@ -211,7 +216,7 @@ class SideBySide:
         logbook, row = self._logbook, state.row
         assert row is not None
         state.row = None
-        why = explain_disturbance(attempt, logbook.folder, logbook.record.accepted) if state.had_company else ""
+        why = explain_disturbance(attempt, logbook.folder, logbook.record) if state.had_company else ""
         if why:
             logbook.set_aside(row, attempt, why)
             if why == OVERLOADED:
@@ -242,9 +247,19 @@ class SideBySide:
             lane_leftovers.remove_leftovers(state.lane.pid, state.started, unfinished)
         if state.row is None:
             return
-        self._logbook.restore(state.row)
-        if not state.folder:  # its copy was found unfit before the row began
+        if state.folder:
+            self._logbook.set_aside(state.row, self._salvage(replace(state.row, folder=state.folder)), BROKEN_OFF)
+        else:  # its copy was found unfit before the row began
+            self._logbook.restore(state.row)
             self._taken.remove((state.row.service, state.row.failure))
+
+    def _salvage(self, part: Part) -> Attempt:
+        """Return what the run of a lane that has ended without a word had seen until then."""
+        if self._interruptions >= 2:
+            return Attempt(part)
+        plan = self._brief.stage.request.plan
+        results = check_path(self._logbook.folder / part.folder, CheckRequest(budget=Budget(plan.check_timeout, plan.check_memory_mb)))
+        return Attempt(part, results=None if results.valid is None else results)
 
     def _end_lanes(self) -> None:
         """End the lanes that an error of the command has left. The logbook may be what has failed, so nothing is entered."""

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED
-from splitbrain.harness.check.assessment import lacks_only_time
+from splitbrain.harness.check.assessment_rules import lacks_only_time
+from splitbrain.harness.check.row_verdict import FIGURES
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, STEP_FAILED
@@ -19,6 +20,7 @@ from splitbrain.harness.report.assessment.rows import (
     get_assessed,
     has_two_primaries,
     list_played,
+    name_doubtful_recovery,
     waits_for_node,
 )
 from splitbrain.harness.report.summary import describe_assumptions
@@ -45,12 +47,14 @@ HARMS = {
     **dict.fromkeys(OUTAGE_TYPES, "is down for too long"),
 }
 OTHER_HARM = "breaks its guarantees"
+# These are no signs of a loss, so a row that has both names both.
+APART_FROM_LOSS = (CRASH, NOT_RECOVERED, STAYS_DOWN, NO_FAILOVER, STEP_FAILED, LOGIN_REMOVED, "two-primaries", *FIGURES)
 
 
 def write_headline(results: Results) -> str:
     """Return the escaped headline. The services that decide the verdict come first."""
     assessed = get_assessed(results)
-    deciding = {row.service for row in (*results.assessment, *assessed.episodes) if row.valid == results.valid}
+    deciding = {row.service for row in list_played(results) if row.valid == results.valid}
     services = sorted(assessed.services, key=lambda service: (service.name not in deciding, bool(service.cache)))
     clauses = [_describe_service_outcome(results, service) for service in services]
     headline = "; ".join(clauses) or "no failure was played"
@@ -107,14 +111,17 @@ def _describe_outcome(results: Results, service: AssessedService) -> str:
     rows = [row for row in results.assessment if row.service == service.name]
     episodes = [row for row in assessed.episodes if row.service == service.name]
     missing = [part.failure for part in assessed.not_played if part.service == service.name and part.is_missing]
-    if harms := _count_harms(results, rows):
+    tries = [*rows, *(row for row in assessed.first_tries if row.service == service.name)]
+    if harms := _count_harms(results, tries):
         first, *others = harms.items()
-        clauses = [f"{first[0]} in {first[1]} of {format_count(len(rows), 'failure')}"]
+        clauses = [f"{first[0]} in {first[1]} of {format_count(_count_failures(tries), 'failure')}"]
         clauses += [f"{harm} in {format_count(count, 'failure')}" for harm, count in others]
         if first[0] == HARMS[LOST_WRITE]:
-            clauses[0] += _describe_worst_loss(results, rows)
+            clauses[0] += _describe_worst_loss(results, tries)
+        if doubtful := _count_failures(filter(name_doubtful_recovery, tries)):
+            clauses.append(f"was not seen to recover in {format_count(doubtful, 'failure')}")
         return ", and ".join(clauses)
-    outcome = _describe_passed_rows(results, rows, sum(failure != EPISODES for failure in missing), service)
+    outcome = _describe_passed_rows(results, tries, sum(failure != EPISODES for failure in missing), service)
     if harms := _count_harms(results, episodes):
         return f"{' and '.join(harms)} under combined faults; it {outcome}"
     if EPISODES in missing or any(row.valid == "unknown" and not lacks_only_time(row) for row in episodes):
@@ -139,14 +146,14 @@ def _describe_passed_rows(results: Results, rows: Sequence[AssessedRow], missing
     """Describe rows of which none is invalid."""
     if not rows:
         return "has no tested failure"
-    total = format_count(len(rows) + missing, "failure")
-    if undecided := missing + sum(row.valid is not True for row in rows):
+    total = format_count(_count_failures(rows) + missing, "failure")
+    if undecided := missing + _count_failures(row for row in rows if row.valid is not True):
         return f"has no verdict for {undecided} of {total}"
     excused = [row for row in rows if row.findings or row.lost]
     if excused and service.cache and all(finding.is_cache_loss for row in excused for finding in row.findings):
-        return f"loses writes in {len(excused)} of {total}, as a cache may"
+        return f"loses writes in {_count_failures(excused)} of {total}, as a cache may"
     if excused:
-        return f"has only accepted findings, in {len(excused)} of {total}"
+        return f"has only accepted findings, in {_count_failures(excused)} of {total}"
     if any(row.lost is None for row in rows):
         return f"showed no violation in {total}"
     if at_risk := sum(bool(row.risks) for row in rows):
@@ -154,15 +161,20 @@ def _describe_passed_rows(results: Results, rows: Sequence[AssessedRow], missing
     return f"lost no write in {total}"
 
 
+def _count_failures(rows: Iterable[AssessedRow]) -> int:
+    """A row and its first try count once."""
+    return len({row.failure for row in rows})
+
+
 def _count_harms(results: Results, rows: Sequence[AssessedRow]) -> dict[str, int]:
-    """Return harm -> the number of invalid rows that show it, the worst first."""
-    counts = dict.fromkeys([*HARMS.values(), OTHER_HARM], 0)
+    """Return harm -> the number of failures whose invalid rows show it, the worst first."""
+    harmed: dict[str, list[AssessedRow]] = {harm: [] for harm in (*HARMS.values(), OTHER_HARM)}
     for row in rows:
         if row.valid is False:
             failing = [finding.type for finding in row.findings if finding.fails]
             for harm in name_harms(failing, row, results.parts[row.part]):
-                counts[harm] += 1
-    return {harm: count for harm, count in counts.items() if count}
+                harmed[harm].append(row)
+    return {harm: _count_failures(own) for harm, own in harmed.items() if own}
 
 
 def name_harms(failing: Collection[str], row: AssessedRow, part: Results) -> list[str]:
@@ -173,5 +185,8 @@ def name_harms(failing: Collection[str], row: AssessedRow, part: Results) -> lis
     elif LOST_WRITE in types and row.lost == 0:  # some node still has each write
         types = types - {LOST_WRITE} | {"replicas-differ"}
     if LOST_WRITE in types:  # a loss also shows as other anomalies
-        types &= {LOST_WRITE, CRASH, NOT_RECOVERED, NO_FAILOVER, *OUTAGE_TYPES}
-    return list(dict.fromkeys(harm for type_, harm in HARMS.items() if type_ in types)) or [OTHER_HARM]
+        types &= {LOST_WRITE, *APART_FROM_LOSS}
+    harms = list(dict.fromkeys(harm for type_, harm in HARMS.items() if type_ in types))
+    about_data = types.difference(APART_FROM_LOSS)
+    is_unnamed = bool(about_data) and about_data.isdisjoint(HARMS)
+    return [*harms, OTHER_HARM] if is_unnamed or not harms else harms

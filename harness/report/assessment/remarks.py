@@ -11,7 +11,7 @@ from functools import reduce
 from msgspec.structs import replace
 
 from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost, measure_longest_outage
-from splitbrain.harness.check.assessment import lacks_only_time
+from splitbrain.harness.check.assessment_rules import lacks_only_time
 from splitbrain.harness.core.durations import widen_bound
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.declaration import Expectation
@@ -55,7 +55,7 @@ def describe_method(results: Results) -> Iterator[Part]:
 
 
 def describe_undecided(results: Results) -> Iterator[Part]:
-    """Yield why rows have no verdict."""
+    """Yield why rows have no verdict, and what is open in those that are invalid."""
     yield "undecided", _collect(results, _describe_doubts)
 
 
@@ -197,7 +197,7 @@ def _describe_doubts(row: AssessedRow, own: Results) -> list[str]:
     if lacks_only_time(row):
         return []
     decisive = [reason for reason in row.reasons if reason.code not in SHOWN_ELSEWHERE]
-    return [reason.describe() for reason in decisive or row.reasons]
+    return [reason.describe() for reason in (decisive if decisive or row.valid is False else row.reasons)]
 
 
 def _describe_remarks(row: AssessedRow, own: Results) -> list[str]:

@@ -8,7 +8,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from splitbrain.harness.check.assessment import lacks_only_time
+from splitbrain.harness.check.assessment import FIRST_TRY
+from splitbrain.harness.check.assessment_rules import lacks_only_time
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report import brief, summary
 from splitbrain.harness.report.assessment import remarks
@@ -141,6 +142,8 @@ class AssessmentReport(RunReport):
     def _describe_case(self, row: AssessedRow) -> ReportedCase:
         own = self.results.parts[row.part]
         name = f"{row.service}: {row.failure}"
+        if row in get_assessed(self.results).first_tries:
+            name += f" {FIRST_TRY}"
         figures = escape_line(f"{name_row(self.results, row)}: {describe_figures(self.results, row)}")
         extra = [
             ("accepted", [finding.accepted for finding in row.findings]),

@@ -7,8 +7,9 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.harness.check.assessed_row import NOT_RECOVERED, find_main_cost
-from splitbrain.harness.check.assessment import lacks_only_time
+from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED, find_main_cost
+from splitbrain.harness.check.assessment_rules import lacks_only_time
+from splitbrain.harness.check.row_verdict import UNHEALTHY
 from splitbrain.harness.core.failures import get_expectation, list_failure_names
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.util.formatting import escape_line, format_count
@@ -25,6 +26,8 @@ UNTIL_BACK, WHILE_IT_LASTS, STAYS_DOWN = "until it is back", "while it lasts", "
 NO_ANOMALY, READS_UNTESTED = "none", "reads untested"
 BY_HAND, NOT_TIMED = "by hand", "not timed"
 REPLICAS_DIFFER, STALE_READ = "replicas-differ", "stale-read"
+NAMED_ANOMALIES = {CRASH: "a crash", REPLICAS_DIFFER: "replicas differ"}  # the findings that no figure of the table shows
+DOUBTFUL_RECOVERIES = {UNHEALTHY: "stays unhealthy", "recovery-undecided": "undecided"}  # by the code of the doubt
 
 
 class TableRow(NamedTuple):
@@ -47,8 +50,9 @@ def get_assessed(results: Results) -> Assessed:
 
 
 def list_played(results: Results) -> list[AssessedRow]:
-    """Return the rows, and then the runs of episodes."""
-    return [*results.assessment, *get_assessed(results).episodes]
+    """Return the rows, their first tries, and then the runs of episodes."""
+    assessed = get_assessed(results)
+    return [*results.assessment, *assessed.first_tries, *assessed.episodes]
 
 
 def name_row(results: Results, row: AssessedRow | Part) -> str:
@@ -73,13 +77,12 @@ def describe_part(own: Results) -> str:
 
 def format_progress(results: Results, part: Part) -> str:
     """Return what is printed when a part has ended or was skipped: one line, and one more for each node that stayed broken."""
-    name = name_row(results, part)
     for row in list_played(results):
-        if (row.service, row.failure) == (part.service, part.failure):
-            lines = [f"{name}: {describe_figures(results, row)}"]
+        if row.part == part.folder:
+            lines = [f"{name_row(results, row)}: {describe_figures(results, row)}"]
             lines += [f"  {line}" for line in describe_broken_nodes(results.parts[row.part])]
             return "\n".join(map(escape_line, lines))
-    return escape_line(f"{name}: {describe_absence(part)}")
+    return escape_line(f"{name_row(results, part)}: {describe_absence(part)}")
 
 
 def describe_broken_nodes(own: Results) -> list[str]:
@@ -112,16 +115,16 @@ def list_table_rows(results: Results, service: AssessedService) -> Iterator[Tabl
 
     A failure without a row has a line only if it should have had one. The remarks name the others.
     """
-    played = {row.failure: row for row in results.assessment if row.service == service.name}
+    played = [row for row in (*get_assessed(results).first_tries, *results.assessment) if row.service == service.name]
     absent = {part.failure: part for part in get_assessed(results).not_played if part.service == service.name and part.is_missing}
     reason_above = ""
     absent.pop(EPISODES, None)
-    for failure in dict.fromkeys([*list_failure_names(), *played, *absent]):
-        if row := played.get(failure):
+    for failure in dict.fromkeys([*list_failure_names(), *(row.failure for row in played), *absent]):
+        for row in (row for row in played if row.failure == failure):
             cells = [escape_line(cell) for cell in _list_cells(row, results.parts[row.part])]
             yield TableRow(escape_line(row.says), cells, choose_style(row), allowed_stale_s=_find_allowed_staleness(row))
             reason_above = ""
-        elif part := absent.get(failure):
+        if part := absent.get(failure):
             why = describe_absence(replace(part, not_played="as above") if part.not_played == reason_above else part)
             yield TableRow(escape_line(part.says), (), "unknown", escape_line(why))
             reason_above = part.not_played
@@ -130,14 +133,15 @@ def list_table_rows(results: Results, service: AssessedService) -> Iterator[Tabl
 def _find_allowed_staleness(row: AssessedRow) -> float | None:
     if not row.stale_reads or has_two_primaries(row):
         return None
-    if any(finding.type in (STALE_READ, REPLICAS_DIFFER) for finding in row.findings):
+    if any(finding.type in (STALE_READ, *NAMED_ANOMALIES) for finding in row.findings):
         return None
     return row.stale_s
 
 
 def list_table_cells(results: Results) -> list[list[str]]:
     """Return the rows that were played as unescaped cells, the heading first."""
-    return [list(HEADING), *([name_row(results, row), *_list_cells(row, results.parts[row.part])] for row in results.assessment)]
+    rows = [*results.assessment, *get_assessed(results).first_tries]
+    return [list(HEADING), *([name_row(results, row), *_list_cells(row, results.parts[row.part])] for row in rows)]
 
 
 def choose_style(row: AssessedRow) -> str:
@@ -204,8 +208,7 @@ def _format_anomalies(row: AssessedRow) -> str:
         anomalies.append(f"two primaries for {format_brief_time(row.two_primaries_s)}")
     if row.stale_reads and row.stale_s is not None:
         anomalies.append(f"reads {format_brief_time(row.stale_s)} stale")
-    if any(finding.type == REPLICAS_DIFFER for finding in row.findings):
-        anomalies.append("replicas differ")
+    anomalies += dict.fromkeys(NAMED_ANOMALIES[finding.type] for finding in row.findings if finding.type in NAMED_ANOMALIES)
     if anomalies:
         return ", ".join(anomalies)
     return READS_UNTESTED if row.stale_reads is None else NO_ANOMALY
@@ -223,9 +226,18 @@ def _format_recovery(row: AssessedRow, own: Results) -> str:
         return f"never: {format_count(len(row.not_recovered), 'node')}"
     if NOT_RECOVERED in own.broken:
         return "no"
+    doubt = name_doubtful_recovery(row)
     if row.left_down:  # the time would count from Splitbrain's start of them
-        return BY_HAND
+        return f"{BY_HAND}, then {doubt}" if doubt else BY_HAND
+    if doubt:
+        return doubt
     return NOT_TIMED if row.recovered_s is None else format_seconds(row.recovered_s)
+
+
+def name_doubtful_recovery(row: AssessedRow) -> str:
+    """Return in a word or two why a row was not seen to recover, or "". A node that stayed broken is a finding, and no doubt."""
+    codes = {reason.code for reason in row.reasons}
+    return "" if row.not_recovered else next((words for code, words in DOUBTFUL_RECOVERIES.items() if code in codes), "")
 
 
 def format_row_verdict(row: AssessedRow, own: Results) -> str:

@@ -24,7 +24,6 @@ from random import Random
 from typing import Any
 
 import msgspec
-from msgspec.structs import replace
 
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, Unsupported
@@ -39,6 +38,7 @@ from splitbrain.harness.core.protocols.points import Hit, PointBackend
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, await_ready, await_recovery, retry_hook
 from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.rulings import Doubt
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.core.verdict import Reason
@@ -232,9 +232,8 @@ class CrashRunner:
         """Check the data of a node that no longer works. If it is intact, the outcome is unknown."""
         outcome.results = await self._read_and_check(is_up=True)
         if outcome.results.valid is True:
-            outcome.results = replace(outcome.results, valid="unknown")
             outcome.unwritable = problem
-            outcome.results.set_reasons(Reason("node-not-working", problem))
+            outcome.results.add_doubt(Doubt("node-not-working", Reason("node-not-working", problem)))
 
     async def check_again(self, outcome: CrashOutcome) -> None:
         """Kill the idle node, check its data, and update the outcome."""

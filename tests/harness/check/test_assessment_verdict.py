@@ -1,11 +1,14 @@
 """An assessment's rows have the figures of their own failure, and it is valid only if nothing is missing, new or worse."""
 
 import copy
+from random import Random
 
 import pytest
 
+from splitbrain.harness.check import assessment_rules, row_verdict
 from splitbrain.harness.check.assessment import judge_assessment
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.rulings import ALL, Doubt, Finding, decide
 from splitbrain.harness.core.verdict import Anomaly, Reason
 from splitbrain.harness.recording.accepted import load_accepted
 from splitbrain.harness.report.kinds import make_report
@@ -13,6 +16,7 @@ from splitbrain.harness.store.accepted_rows import load_accepted_rows
 from splitbrain.harness.store.assessment import AssessedService, Part
 from testkit.checkers.histories_availability import REFUSE, SimulatedRun, to_ns
 from testkit.harness.assessments import HEALED_S, SimulatedAssessment, simulate_failure, simulate_weak_cluster
+from testkit.harness.decisions import add_rulings
 
 ISOLATION = 'accept."lost-write: primary-isolation in db"'
 
@@ -108,6 +112,7 @@ def test_only_episodes_that_lacked_time_may_be_undecided(weak, failure, code, va
     weak.record.parts[-1].failure = failure
     last.valid = "unknown"
     last.set_reasons(Reason(code, "why"))
+    add_rulings(last)
     results = judge(weak)
     assert results.valid == valid and results.reasons
 
@@ -171,7 +176,7 @@ def test_losing_everything_is_within_no_number_of_seconds(tmp_path):
 
 
 def test_an_accepted_finding_hides_no_undecided_checker(weak):
-    keep(weak, "primary-isolation").checkers["not-recovered"] = {"valid": "unknown", "reason": "not healed"}
+    keep(weak, "primary-isolation").rulings.append(Doubt("not-recovered", Reason("not-healed", "not healed")))
     assert judge(weak, f'{ISOLATION} = "known"').valid == "unknown"
 
 
@@ -181,12 +186,13 @@ def test_undecided_writes_are_neither_no_loss_nor_an_accepted_one(weak, failure)
     own.at_end[0].undecided, own.at_end[0].doubts = 5, [Reason("no-final-read", "a read failed")]
     if own.valid:
         own.valid = "unknown"
+    add_rulings(own)
     (row,) = judge(weak, f'{ISOLATION} = "known"').assessment
     assert (row.valid, row.lost) == ("unknown", weak.truly_lost[failure] or None)
 
 
 def test_a_loss_shows_that_its_fault_had_an_effect(weak):
-    keep(weak, "primary-isolation").checkers["coverage"] = {"valid": "unknown", "codes": ["fault-not-tested"]}
+    keep(weak, "primary-isolation").rulings.append(Doubt("coverage", Reason("fault-not-tested", "it was idle")))
     assert judge(weak, f'{ISOLATION} = "known"').valid is True
 
 
@@ -202,9 +208,11 @@ def test_an_accepted_crash_excuses_no_other(weak):
     own = keep(weak, "primary-kill")
     own.valid, own.broken, own.counts = False, ["unexpected-exit"], {"unexpected-exit": 1}
     own.anomalies = [Anomaly("unexpected-exit", "n1 crashed", kind="connection refused")]
+    add_rulings(own)
     lines = get_accept_lines(judge(weak))
     assert judge(weak, lines).valid is True
     own.anomalies[0].kind = "segmentation fault"
+    add_rulings(own)
     assert judge(weak, lines).valid is False
 
 
@@ -242,4 +250,77 @@ def test_a_lack_of_time_excuses_no_other_doubt_about_the_episodes(weak):
     weak.record.parts[-1].failure = "episodes"
     episodes.valid = "unknown"
     episodes.set_reasons(Reason("idle-line", "too short"), Reason("other", "a node was not read"))
+    add_rulings(episodes)
     assert judge(weak).valid == "unknown"
+
+
+def set_first_try(assessment, failure):
+    """Make the part of this failure a first try, and let the clean run of primary-kill stand for its second. Return its results."""
+    own = keep(assessment, "primary-kill", failure)
+    first = assessment.record.parts.pop()
+    first.set_aside, first.was_overloaded, assessment.record.parts[0].failure = "it was busy", True, failure
+    assessment.record.first_tries = [first]
+    return own
+
+
+def test_a_first_try_keeps_its_loss_but_not_its_timeout(weak):
+    set_first_try(weak, "power-cut")
+    results = judge(weak)
+    assert (results.valid, results.broken, [row.valid for row in results.assessment]) == (False, ["lost-write"], [True])
+    assert judge(weak, get_accept_lines(results)).valid is True
+
+
+def test_a_loss_in_a_first_try_that_was_in_doubt_remains_in_doubt(weak):
+    set_first_try(weak, "power-cut").rulings.append(Doubt("stray-load", Reason("stray-load", "it went elsewhere"), voids=(ALL,)))
+    assert judge(weak).valid == "unknown"
+
+
+def test_a_first_try_that_cannot_be_checked_is_no_pass(weak):
+    set_first_try(weak, "power-cut")
+    del weak.parts[weak.record.first_tries[0].folder]
+    assert judge(weak).valid == "unknown"
+
+
+@pytest.mark.parametrize("is_unhealthy", [False, True])
+def test_a_finding_hides_no_doubt_about_the_recovery(weak, is_unhealthy):
+    own, doubt = keep(weak, "primary-isolation"), "n2 was still down"
+    if is_unhealthy:
+        weak.record.parts[0].unhealthy = doubt
+    else:
+        own.rulings.append(Doubt("not-recovered", Reason("recovery-undecided", doubt)))
+    results = judge(weak)
+    shown = dict(make_report(results).list_parts())
+    assert results.valid is False and doubt in shown["undecided"] and doubt in results.reason
+    assert "loses writes" in shown["INVALID"] and "recover" in shown["INVALID"]
+
+
+@pytest.mark.parametrize(("type_", "harm"), [("stays-down", "stays down"), ("unexpected-exit", "crashes")])
+def test_a_loss_hides_no_other_finding_of_its_row(weak, type_, harm):
+    keep(weak, "primary-isolation").rulings.append(Finding("other", Reason(type_, "it happened")))
+    headline = make_report(judge(weak)).describe_headline()
+    assert "loses writes" in headline and harm in headline
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_the_order_of_the_rules_changes_no_verdict(weak, seed):
+    rng = Random(seed)
+    lines = [line for line in get_accept_lines(judge(weak)).splitlines() if rng.random() < 0.85]
+    if rng.random() < 0.4:
+        set_first_try(weak, "power-cut")
+    weak.record.interrupted = rng.random() < 0.2
+    weak.record.services[0].cache = rng.choice(["", "", "no snapshots"])
+    weak.record.parts[0].unhealthy = rng.choice(["", "", "it has no primary"])
+
+    def judge_all():
+        results = judge(weak, "\n".join(lines))
+        assert results.valid == decide(results.rulings).valid
+        return results.valid, [(row.valid, row.findings) for row in results.assessment], set(results.rulings)
+
+    before = judge_all()
+    for rules in (row_verdict.ROW_RULES, assessment_rules.ASSESSMENT_RULES):
+        original = list(rules)
+        rng.shuffle(rules)
+        try:
+            assert judge_all() == before
+        finally:
+            rules[:] = original

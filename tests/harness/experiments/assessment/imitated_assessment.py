@@ -18,6 +18,7 @@ from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.assessment import room, stage
 from splitbrain.harness.run.preparation import facts
 from splitbrain.harness.store.results import Results
+from testkit.harness.decisions import add_rulings
 from tests.harness.gated_project import imitate_project
 
 ROWS = ["replica-restart", "primary-stop", "primary-kill", "primary-isolation", "primary-freeze", "power-cut"]
@@ -65,7 +66,7 @@ def project(tmp_path, monkeypatch):
         if outcome is None:
             (folder / "error.txt").write_text("the login was refused\n")
             return single_run.RunEnd(folder, None, 254)
-        results = replace(Results(1, str(folder), True, at_end=[AtEnd("adds", 100)]), **outcome)
+        results = add_rulings(replace(Results(1, str(folder), True, at_end=[AtEnd("adds", 100)]), **outcome))
         return single_run.RunEnd(folder, results, project.codes.get(plan.failure, results.exit_code))
 
     def design(failure, *arguments, original=Failure.design):

@@ -18,12 +18,13 @@ from splitbrain.harness.core.addressing import Addressing
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.verdict import AtEnd, Reason
+from splitbrain.harness.core.verdict import Anomaly, AtEnd, Reason
 from splitbrain.harness.experiments import copy_series, single_run
 from splitbrain.harness.experiments.assessment import lane_leftovers, order, room, side_by_side
 from splitbrain.harness.run.preparation import addressing, facts
 from splitbrain.harness.store.assessment import Part
 from splitbrain.harness.store.results import Results
+from testkit.harness.decisions import add_rulings
 from tests.harness.experiments.assessment import imitated_assessment
 from tests.harness.experiments.assessment.imitated_assessment import ALONE, BROKEN, COPY, LOSS, ROWS, RUNNING, read_omissions, read_results
 
@@ -33,6 +34,8 @@ THREE = [*COPY, *ALONE, "--jobs", "3"]
 OVERLOAD = {"time": 9 * SECOND, "event": "overloaded", "since": 5 * SECOND, "lacks": "CPU"}
 STALL = {"time": 9 * SECOND, "event": "stalled", "since": 7 * SECOND}
 SETTLE = {"time": 4 * SECOND, "event": "phase", "phase": "settle"}
+CRASH = {"valid": False, "counts": {"unexpected-exit": 1}, "broken": ["unexpected-exit"]}
+STUCK = {**BROKEN, "anomalies": [Anomaly("not-recovered", "n1 never served again", witness={"line": "no base backup"})]}
 TOO_LONG = {"valid": False, "counts": {"outage-too-long": 1}, "broken": ["outage-too-long"]}
 
 
@@ -102,7 +105,7 @@ def lanes(project, monkeypatch):
         (folder / "events.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events))
         if outcome is None:
             return single_run.RunEnd(folder, None, 254)
-        results = replace(Results(1, str(folder), True, at_end=[AtEnd("adds", 100)]), **outcome)
+        results = add_rulings(replace(Results(1, str(folder), True, at_end=[AtEnd("adds", 100)]), **outcome))
         return single_run.RunEnd(folder, results, results.exit_code)
 
     def remove_leftovers(pid, _started, unfinished):
@@ -156,13 +159,13 @@ def test_no_row_follows_on_a_broken_copy_and_the_episodes_get_a_sound_one(lanes,
     ("first_try", "events"),
     [(BROKEN, [OVERLOAD]), (BROKEN, [SETTLE, OVERLOAD]), (BROKEN, [STALL]), (TOO_LONG, []), (None, []), ({}, [OVERLOAD])],
 )
-def test_a_disturbed_row_counts_only_as_played_alone(lanes, first_try, events):
+def test_a_figure_or_a_timeout_counts_only_as_played_alone(lanes, first_try, events):
     lanes.first_try, lanes.events = {"primary-kill": first_try}, {"primary-kill": events}
     assert main(["run", *THREE]) == 0
     _, again = list_runs("primary-kill")
     assert (again["is_in_lane"], again["copies"]) == (False, 1)
-    assert len(list(Path("store/latest/parts").glob("*/"))) == len(ROWS)
-    assert any("set-aside/" in note for note in read_results().get("notes", ())) == bool(first_try)
+    assert [row["valid"] for row in read_results()["assessment"]] == [True] * len(ROWS)
+    assert any("set aside" in note for note in read_results()["notes"]) == (first_try is not None)
 
 
 def outlast_others():
@@ -206,10 +209,11 @@ def test_a_new_address_follows_only_the_power_cut_of_its_own_service(service, is
     assert order.is_sequel(Part(service, "new-address", ""), Part("db", "power-cut", "")) == is_sequel
 
 
-def test_a_row_over_a_bound_of_its_acceptance_is_played_again(lanes):
-    Path("accepted.toml").write_text('accept."lost-write: primary-kill in shop_n" = { reason = "known", max_count = 1 }')
+@pytest.mark.parametrize(("bound", "code", "runs"), [("max_outage = 1", 0, 2), ("max_count = 1", 1, 1)])
+def test_load_can_excuse_the_outage_of_an_accepted_loss_but_not_its_size(lanes, bound, code, runs):
+    Path("accepted.toml").write_text(f'accept."lost-write: primary-kill in shop_n" = {{ reason = "known", {bound} }}')
     lanes.first_try = {"primary-kill": LOSS}
-    assert (main(["run", *THREE, "--accept", "accepted.toml"]), len(list_runs("primary-kill"))) == (0, 2)
+    assert (main(["run", *THREE, "--accept", "accepted.toml"]), len(list_runs("primary-kill"))) == (code, runs)
 
 
 def test_a_finding_that_recurs_alone_stands(lanes):
@@ -218,15 +222,42 @@ def test_a_finding_that_recurs_alone_stands(lanes):
     assert len(list_runs("primary-kill")) == 2
 
 
-def test_lost_writes_count_even_if_the_machine_was_overloaded(lanes):
-    lanes.first_try, lanes.events = {"primary-kill": LOSS}, {"primary-kill": [OVERLOAD]}
+@pytest.mark.parametrize(
+    "first_try",
+    [
+        LOSS,
+        {**LOSS, "reasons": [Reason(LOSS_NOT_ACCEPTED, "it exceeds --max-loss")]},
+        CRASH,
+        STUCK,
+        {"valid": False, "counts": {"nonlinearizable": 1}, "broken": ["nonlinearizable"]},
+    ],
+)
+def test_what_load_cannot_explain_stands_without_a_second_try(lanes, first_try):
+    lanes.first_try, lanes.events = {"primary-kill": first_try}, {"primary-kill": [OVERLOAD]}
     assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (1, 1)
 
 
-def test_a_loss_over_the_users_limit_is_played_again(lanes):
-    lanes.first_try = {"primary-kill": {**LOSS, "reasons": [Reason(LOSS_NOT_ACCEPTED, "it exceeds --max-loss")]}}
-    lanes.events = {"primary-kill": [OVERLOAD]}
-    assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (0, 2)
+@pytest.mark.parametrize(("second_try", "broken"), [({}, {"unexpected-exit"}), (LOSS, {"unexpected-exit", "lost-write"})])
+def test_a_crash_stands_in_a_row_that_is_played_again_for_its_timeout(lanes, capfd, second_try, broken):
+    lanes.first_try = {"primary-kill": {"valid": False, "broken": ["unexpected-exit", "not-recovered"]}}
+    lanes.events, lanes.outcomes = {"primary-kill": [OVERLOAD]}, {"primary-kill": second_try}
+    assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (1, 2)
+    assert set(read_results()["broken"]) == broken
+    printed = capfd.readouterr()
+    assert "crashes in 1 of 6 failures" in " ".join(printed.out.split()) or second_try
+    assert "(first try)" in printed.out and "(first try): invalid" in printed.err
+
+
+def test_a_timeout_without_an_overload_stands_beside_an_excused_figure(lanes):
+    lanes.first_try = {"primary-kill": {"valid": False, "broken": ["outage-too-long", "not-recovered"]}}
+    assert (main(["run", *THREE]), read_results()["broken"]) == (1, ["not-recovered"])
+
+
+@pytest.mark.parametrize("end_lane", [lambda: os.kill(os.getpid(), signal.SIGKILL), lambda: 1 / 0], ids=["killed", "bug"])
+def test_what_the_run_of_a_dead_lane_has_seen_stands(lanes, monkeypatch, end_lane):
+    monkeypatch.setattr(side_by_side, "check_path", lambda path, _: add_rulings(Results(1, str(path), **CRASH)))
+    lanes.during = {"primary-kill": end_lane}
+    assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (1, 2)
 
 
 def test_load_after_the_recovery_costs_a_valid_row_no_repetition(lanes):
