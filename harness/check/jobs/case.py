@@ -79,6 +79,12 @@ class CheckRequest(NamedTuple):
         return {name: value for name, value in zip(LIMITS, values, strict=True) if value}
 
     @property
+    def duration_limit(self) -> str:
+        """The name of an option that bounds a duration, or "" if none is set."""
+        limits = {"--max-outage": self.max_outage, "--max-latency": self.max_latency, "max_seconds": "max_seconds" in self.options}
+        return next((name for name, is_set in limits.items() if is_set), "")
+
+    @property
     def rewrites(self) -> bool:
         """Whether it has options that apply only to a history file."""
         return self.order != "both" or bool(self.renamed or self.skipped)
@@ -126,6 +132,10 @@ def read_case(path: Path, request: CheckRequest) -> Case:
         with suppress(UsageError):
             return _read_run_case(path.parent, request)
     case = _read_file_case(path, request)
+    if limit := request.duration_limit:
+        from splitbrain.harness.history.time_units import require_certain_unit
+
+        require_certain_unit(case.path, case.history, limit)
     return _add_limits(case, request) if request.limits else case
 
 

@@ -4,7 +4,7 @@
 
 Invariant: what is accepted means the same to csv_table.py. Anything that a spreadsheet may have formatted is unusual: a whole number with a
 decimal point, an exponent, separators of thousands, spaces around a cell. So are lists in EDN, and cells beyond the header.
-The kernels note which *forms* of cells each column has, since some mixtures can be read only by comparing all cells (csv_cells.py).
+The kernels note which *forms* of cells each column has, since some mixtures can be read only by comparing all cells (csv_columns.py).
 
 `buf` is the file's bytes and `pos` a position in them (see scan.py). `out` is the output, and `size` the position at which to write.
 """
@@ -33,10 +33,14 @@ from splitbrain.harness.history.arrays.scan import (
 
 IGNORED, INTEGER, TIME, TEXT, VALUE, KEY = range(6)  # the kinds of columns; a key is a value, but null means that there is none
 # The forms of cells, as bits: plain text; a number in its usual spelling; a collection with a string; any other scalar except a certain
-# null; a fraction that ends with a zero. A fraction with n decimals also has the bit DECIMALS << n.
-PLAIN_TEXT, NUMBER, HAS_STRING, ODD, PADDED, DECIMALS = (1 << bit for bit in range(6))
-MAX_DECIMALS = 50
-MAX_FLOAT_DIGITS = 17  # as in csv_cells.py
+# null; a fraction that ends with a zero; a long integer that a spreadsheet may have rounded, and one that it has not.
+PLAIN_TEXT, NUMBER, HAS_STRING, ODD, PADDED, ROUNDED, UNROUNDED = (1 << bit for bit in range(7))
+_JSON_NULL_FORM, _SQL_NULL_FORM, _NIL_FORM, _NONE_FORM, OTHER_NULL = (1 << bit for bit in range(7, 12))
+NULL_FORMS = {"null": _JSON_NULL_FORM, "NULL": _SQL_NULL_FORM, "nil": _NIL_FORM, "None": _NONE_FORM}
+ANY_NULL = sum(NULL_FORMS.values()) | OTHER_NULL
+DECIMALS, MAX_DECIMALS = 1 << 12, 50  # a fraction with n decimals has the bit DECIMALS << n
+MAX_FLOAT_DIGITS = 17  # as in csv_numbers.py
+SPREADSHEET_DIGITS = 15  # as in csv_columns.py
 FULL_ROW, LONG_ROW = 1, 2  # the forms of rows: with as many cells as the header, or with further empty ones
 APOSTROPHE, SEMICOLON = b"';"
 # Cells that are no strings, in any case. The first three are JSON, the next three mean null, and the last is left to Python.
@@ -91,7 +95,7 @@ def _write_text(cell, is_value, out, size):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _is_fraction(cell, point):  # type: ignore[no-untyped-def]
-    """Return whether the number whose decimal point is at `point` is certainly not whole as a float."""
+    """Return whether a float holds the number whose decimal point is at `point`, and is then certainly not whole."""
     digits, pos = 0, point + 1
     for _ in range(4):
         is_digit = pos < len(cell) and ZERO <= cell[pos] <= NINE
@@ -99,7 +103,14 @@ def _is_fraction(cell, point):  # type: ignore[no-untyped-def]
     pos = point
     while pos > 0 and ZERO <= cell[pos - 1] <= NINE:
         pos -= 1
-    return 0 < digits < 9999 and point - pos <= 9
+    if not (0 < digits < 9999 and point - pos <= 9):
+        return False
+    significant = 0
+    while pos < len(cell) and (pos == point or ZERO <= cell[pos] <= NINE):
+        if pos != point and (significant or cell[pos] > ZERO):
+            significant += 1
+        pos += 1
+    return significant <= MAX_FLOAT_DIGITS
 
 
 @njit(cache=True, nogil=True, _nrt=False)
@@ -153,29 +164,41 @@ def _write_cell(cell, kind, delimiter, out, size):  # type: ignore[no-untyped-de
 
 
 @njit(cache=True, nogil=True, _nrt=False)
+def _find_null_form(cell):  # type: ignore[no-untyped-def]
+    """Return the form of a word for null."""
+    start = np.int64(0)
+    if literal_at(cell, start, _NULL) >= 0:
+        return _JSON_NULL_FORM
+    if literal_at(cell, start, _SQL_NULL) >= 0:
+        return _SQL_NULL_FORM
+    if literal_at(cell, start, _NIL) >= 0:
+        return _NIL_FORM
+    return _NONE_FORM if literal_at(cell, start, _NONE) >= 0 else OTHER_NULL | ODD
+
+
+@njit(cache=True, nogil=True, _nrt=False)
 def _find_form(cell, written):  # type: ignore[no-untyped-def]
-    """Return the form of a cell that was written as this JSON, or -1 for a number that a float may not hold."""
+    """Return the form of a cell that was written as this JSON."""
     if written[0] == QUOTE:
         return PLAIN_TEXT
     if _IS_LETTER[written[0]]:
-        start = np.int64(0)
-        end = max(literal_at(cell, start, _NULL), literal_at(cell, start, _SQL_NULL))
-        return 0 if max(end, literal_at(cell, start, _NIL), literal_at(cell, start, _NONE)) >= 0 else ODD
+        return _find_null_form(cell) if written[0] == _NULL[0] else ODD
     if (written[0] | 32) == BRACE:
         for byte in written:
             if byte == QUOTE:
                 return HAS_STRING
         return 0
-    digits = decimals = 0
+    digits = decimals = last_nonzero = 0
     for pos in range(len(cell)):
         if cell[pos] == DOT:
             decimals = len(cell) - pos - 1
         elif digits or cell[pos] > ZERO:
             digits += 1
+            last_nonzero = digits if cell[pos] > ZERO else last_nonzero
+    if not decimals and digits > SPREADSHEET_DIGITS:
+        return NUMBER | (UNROUNDED if last_nonzero > SPREADSHEET_DIGITS else ROUNDED)
     if not decimals:
         return NUMBER if digits or len(cell) == 1 else ODD  # -0 is another spelling of 0
-    if digits > MAX_FLOAT_DIGITS:
-        return -1
     return DECIMALS << min(decimals, MAX_DECIMALS) | (PADDED | ODD if cell[len(cell) - 1] == ZERO else NUMBER)
 
 
@@ -198,10 +221,7 @@ def rewrite_csv_as_json(buf, pos, delimiter, columns, cell, forms, out, size):  
                     out[np.uint64(new_size)], new_size = names[np.uint64(j)], new_size + 1
                 start, new_size = new_size, _write_cell(cell[:length], kinds[column], delimiter, out, new_size)
                 if new_size >= 0 and kinds[column] >= VALUE:
-                    form = _find_form(cell[:length], out[start:new_size])
-                    if form < 0:
-                        return pos, size
-                    forms[column] |= form
+                    forms[column] |= _find_form(cell[:length], out[start:new_size])
             if byte_at(buf, end, delimiter) < 0:
                 break
             end, column = end + 1, column + 1

@@ -89,6 +89,7 @@ def _form_end(buf, pos):  # type: ignore[no-untyped-def]
     # keys begin in `key_hashes`. key_hashes[:key_count] holds the keys of all open maps.
     stack, key_hashes = np.empty((MAX_DEPTH, 3), np.int64), np.empty(MAX_KEYS, np.int64)
     depth = key_count = 0
+    is_tagged = False
     while 0 <= pos < len(buf):
         begin, byte = pos, buf[pos]
         # Keys and values alternate, so a map with an even number of items expects a key.
@@ -97,13 +98,15 @@ def _form_end(buf, pos):  # type: ignore[no-untyped-def]
             pos += 1
             continue
         if depth > 0 and byte == stack[depth - 1, CLOSER]:
-            # A map may close only where a key is expected.
-            if stack[depth - 1, ITEMS] >= 0 and not is_key:
+            # A map may close only where a key is expected, and a tag needs its value.
+            if is_tagged or (stack[depth - 1, ITEMS] >= 0 and not is_key):
                 return -1
             pos, depth = pos + 1, depth - 1
             key_count = stack[depth, FIRST_KEY]  # forget the keys of the collection that just closed
-        elif byte == HASH and pos + 1 < len(buf) and 97 <= (buf[pos + 1] | 32) <= 122:  # a tag such as #inst, which is ignored
-            pos = _word_end(buf, pos + 1, IS_TAG_BYTE)
+        elif (
+            byte == HASH and pos + 1 < len(buf) and 97 <= (buf[pos + 1] | 32) <= 122
+        ):  # a tag such as #inst, which belongs to the next value
+            pos, is_tagged = -1 if is_key or is_tagged else _word_end(buf, pos + 1, IS_TAG_BYTE), True
             continue
         elif byte in (OPEN, PAREN, BRACE) or (byte == HASH and byte_at(buf, pos + 1, BRACE) >= 0):
             # A vector, list, map or set opens. It is not accepted as a map key.
@@ -111,13 +114,13 @@ def _form_end(buf, pos):  # type: ignore[no-untyped-def]
                 return -1
             stack[depth, CLOSER] = CLOSE if byte == OPEN else PAREN_END if byte == PAREN else BRACE_END
             stack[depth, ITEMS], stack[depth, FIRST_KEY] = 0 if byte == BRACE else -1, key_count
-            pos, depth = pos + (2 if byte == HASH else 1), depth + 1
+            pos, depth, is_tagged = pos + (2 if byte == HASH else 1), depth + 1, False
             continue
         else:
             pos = json_string_end(buf, pos) if byte == QUOTE else _word_end(buf, pos, IS_ATOM_BYTE)
             if pos < 0 or (is_key and not is_new_key(buf, begin, pos, key_hashes, stack[depth - 1, FIRST_KEY], key_count)):
                 return -1
-            key_count += is_key
+            key_count, is_tagged = key_count + is_key, False
         # A value is complete: it is the whole result, or one more item of the enclosing form.
         if depth == 0:
             return pos

@@ -2,9 +2,10 @@
 
     #jepsen.history.Op{:type :ok, :value [[:r 1 nil]]}   becomes   {"type":"ok","value":[["r",1,null]]}
 
-Invariant: what is accepted means the same to edn.py. Comments, characters, metadata, ratios and decimals are unusual, and so are sets
-unless they have only integers or only plain words. So are keys other than keywords, plain strings and integers, and an op's own keys unless
-they are keywords in lower case. The value of `:exception`, which nothing reads, is validated and dropped, so it may have any set or number.
+Invariant: what is accepted means the same to edn.py. Comments, characters, metadata, ratios and decimals are unusual, and so are tags
+other than #uuid, #inst and an op's own, and sets unless they have only integers or only plain words. So are keys other than keywords, plain
+strings and integers, and an op's own keys unless they are keywords in lower case. The value of `:exception`, which nothing reads, is
+validated and dropped, so it may have any set, number or tag.
 
 `buf` is the file's bytes and `pos` a position in them (see scan.py). `out` is the output, and `size` the position at which to write. The
 output has at most three bytes for each byte read, and needs as much again as scratch space.
@@ -50,6 +51,7 @@ _IS_DIGIT = np.array([ZERO <= byte <= NINE for byte in range(256)])
 _IS_NAME_BYTE = IS_ATOM_BYTE & np.array([not chr(byte).isupper() and byte != COLON for byte in range(256)])
 _NIL, _NULL, _TRUE, _FALSE = (as_bytes(text) for text in ("nil", "null", "true", "false"))
 LETTER_N, _HEX = ord("N"), as_bytes("0x")
+_UUID, _INST = as_bytes("#uuid"), as_bytes("#inst")
 _EXCEPTION, _NEMESIS = as_bytes(":exception"), as_bytes(":process :nemesis")
 _STANDARD_KEYS = np.array([int.from_bytes(name) for name in (b"value", b"key", b"index", b"time", b"type", b"process", b"f", b"node")])
 _IN_OTHER, _IN_VALUE, _IN_EXCEPTION = range(3)  # which of the op's fields is being read
@@ -193,6 +195,20 @@ def _sort_set(out, begin, end, items):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
+def _skip_tag(buf, pos, is_dropped):  # type: ignore[no-untyped-def]
+    """Return the position of the value after the tag at `pos`, or -1 if the tag is part of that value (`apply_tag`) or has none."""
+    end = pos + 1
+    while end < len(buf) and IS_TAG_BYTE[buf[np.uint64(end)]]:
+        end += 1
+    is_plain = end in (literal_at(buf, pos, _UUID), literal_at(buf, pos, _INST))
+    if end == len(buf) or _CLASS[buf[end]] == _OTHER or not (is_plain or is_dropped):
+        return -1
+    while end < len(buf) and _CLASS[buf[end]] == _SPACE:
+        end += 1
+    return end if end < len(buf) and _CLASS[buf[end]] != _CLOSER and buf[end] != HASH else -1
+
+
+@njit(cache=True, nogil=True, _nrt=False)
 def _write_value(buf, pos, out, size, scratch):  # type: ignore[no-untyped-def]
     """Write the map at `pos`, which may have a tag. Return (the position after it or -1, the new size, whether it is the nemesis's)."""
     stack, key_hashes, recent, words, items = scratch
@@ -204,11 +220,8 @@ def _write_value(buf, pos, out, size, scratch):  # type: ignore[no-untyped-def]
         if _CLASS[byte] == _SPACE:
             pos += 1
             continue
-        if byte == HASH and pos + 1 < len(buf) and 97 <= (buf[pos + 1] | 32) <= 122:  # a tag, which is ignored
-            pos += 1
-            while pos < len(buf) and IS_TAG_BYTE[buf[np.uint64(pos)]]:
-                pos += 1
-            pos = pos if pos < len(buf) and _CLASS[buf[pos]] != _OTHER else -1
+        if byte == HASH and pos + 1 < len(buf) and 97 <= (buf[pos + 1] | 32) <= 122:
+            pos = _skip_tag(buf, pos, depth == 0 or field == _IN_EXCEPTION)
             continue
         is_key = is_map and count & 1 == 0
         if _CLASS[byte] == _CLOSER:

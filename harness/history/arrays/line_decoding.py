@@ -62,8 +62,13 @@ def _make_ext(raw: RawOp) -> Any:
     return raw.ext if raw.ext is not None or raw.final is None else {"final?": raw.final}
 
 
+def strip_record_tags(text: bytes) -> bytes:
+    """Return EDN lines without the tag that begins each, so that they can be rewritten as JSON. Elsewhere it may be part of a value."""
+    return (b"\n" + text).replace(b"\n" + RECORD_PREFIX, b"\n{")[1:]
+
+
 def _decode_edn_lines(lines: Sequence[bytes]) -> list[RawOp]:
-    text = b"\n".join(line.rstrip() for line in lines).replace(RECORD_PREFIX, b"{")
+    text = strip_record_tags(b"\n".join(line.rstrip() for line in lines))
     if len(lines) >= MIN_LINES_TO_REWRITE and (rewritten := rewrite_as_json(text)) is not None:
         with suppress(msgspec.DecodeError):
             return LOOSE_DECODER.decode_lines(rewritten)

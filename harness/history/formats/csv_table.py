@@ -1,12 +1,13 @@
 """A table saved by a spreadsheet or data frame: one operation per row, columns named like the fields of JSON lines.
 
 People view, sort and trim histories in spreadsheets, and may have no other copy. The header is the first row with `type` and at least two
-other field names; rows above it are ignored. csv_cells.py finds the value of each cell.
+other field names; rows above it are ignored. csv_cells.py finds the value of each cell, and csv_columns.py compares them.
 """
 
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 from itertools import pairwise
@@ -19,7 +20,24 @@ from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.core.util.text_encoding import check_utf8
 from splitbrain.harness.history.arrays.reading import read_translated, require_kernels
-from splitbrain.harness.history.formats.csv_cells import CERTAIN_NULLS, NULL_WORDS, find_text_cells, parse_cell
+from splitbrain.harness.history.formats.csv_cells import NULL_WORDS, parse_cell
+from splitbrain.harness.history.formats.csv_columns import (
+    AmbiguousCellError,
+    find_text_cells,
+    is_long,
+    list_keywords,
+    looks_rounded,
+    reject_significant_spaces,
+)
+from splitbrain.harness.history.formats.csv_lists import CERTAIN_NULLS
+from splitbrain.harness.history.formats.csv_numbers import (
+    AmbiguousNumberError,
+    Marks,
+    choose_marks,
+    is_formatted,
+    list_shown_marks,
+    remove_formatting,
+)
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.raw_ops import (
     FIELD_NAMES,
@@ -35,7 +53,7 @@ MIN_ARRAY_BYTES = 600_000  # for smaller files the general reader is faster than
 _DELIMITERS = (",", ";", "\t")
 _MAX_HEADER_ROW = 20  # maximum number of rows up to the header
 _TEXT_COLUMNS = frozenset({"type", "time", "process", "index", "f", "node"})
-_NUMBER_COLUMNS = frozenset({"index", "process", "key", "value"})
+_NUMBER_COLUMNS = ("index", "time", "process", "key", "value")
 _DATA_COLUMNS = ("key", "value")
 _MAX_LISTED_CELLS, _MAX_LISTED_CHARS = 12, 30  # of a row that an error message quotes
 _COLUMNS_HINT = (
@@ -43,15 +61,9 @@ _COLUMNS_HINT = (
     "any other table needs a small reader: docs/guides/check-a-history.md#a-log-with-one-row-per-request"
 )
 _QUOTING_HINT = "put each cell that contains the delimiter in double quotes, or name every column in the header"
-# Integers as a spreadsheet formats them, with thousands separators or a trailing ,00. Keyed by the table's decimal separator.
-_FORMATTED_INTEGER = {
-    ",": re.compile(r"(-?(?:\d+|[1-9]\d{0,2}(?:[. '\u00a0\u202f]\d{3})+))(?:,00?)?"),
-    ".": re.compile(r"(-?(?:\d+|[1-9]\d{0,2}(?:[, '\u00a0\u202f]\d{3})+))(?:[.,]00?)?"),
-}
-_HAS_POINT = re.compile(r"(?:^|;)-?\d+\.(?:\d\d?|\d{4,})(?:;|\r?$)", re.MULTILINE)  # a cell whose point is certainly decimal
-_COMMA_DECIMAL = re.compile(r"(\d+|\d{1,3}(\.\d{3})+)(,\d+)?", re.ASCII)  # 1234,5 or 1.234,5
-_POINT_DECIMAL = re.compile(r"(\d+|[1-9]\d{0,2}(,\d{3})+)(\.\d+)?", re.ASCII)  # 1234.5 or 1,234.5
-_THOUSANDS_SEPARATOR = re.compile("(?<=\\d)[ '\u00a0\u202f](?=\\d{3}(?!\\d))")  # other separators of thousands
+_NUMBER_HINT = "save the numbers without thousands separators, and with a decimal comma only if semicolons separate the cells"
+_QUOTED_WORD = re.compile(r"""["']([^\s"']+)(?=["'])""")
+_PLAIN_TIME = re.compile(r"\d{1,30}(\.\d+)?", re.ASCII)
 
 
 def recognises(head: bytes) -> bool:
@@ -106,22 +118,22 @@ def read(path: Path, data: bytes) -> History:
     """Return the history, with one operation per row. An incomplete last row is dropped with a note."""
     with attempt():
         require_kernels(len(data), MIN_ARRAY_BYTES)
-        return read_translated(path, _translate_rows(data, *_detect_dialect(path, data.decode(errors="replace"))), "CSV")
+        return read_translated(path, _translate_rows(data, *_detect_dialect(path, data)), "CSV")
     return read_every_op(path, data)
 
 
-def _detect_dialect(path: Path, text: str) -> tuple[int, str, re.Pattern[str]]:
-    """Return (the index of the header line, the delimiter, the pattern of formatted integers)."""
-    header = _find_header(text[: 1 << 16].split("\n"))
+def _detect_dialect(path: Path, data: bytes) -> tuple[int, str]:
+    """Return (the index of the header line, the delimiter)."""
+    head = data[: 1 << 16].decode(errors="replace")
+    header = _find_header(head.split("\n"))
     if header is None:
-        if cells := _find_first_row(text[: 1 << 16]):
+        if cells := _find_first_row(head):
             raise _make_columns_error(path, cells)
         raise HistoryError(f"{path} has no row that names the columns of a history", way_out=_COLUMNS_HINT)
-    # Semicolons between cells suggest a decimal comma, unless some cell clearly has a decimal point.
-    return *header, _FORMATTED_INTEGER["," if header[1] == ";" and not _HAS_POINT.search(text) else "."]
+    return header
 
 
-def _translate_rows(data: bytes, header_index: int, delimiter: str, integer_pattern: re.Pattern[str]) -> Any:
+def _translate_rows(data: bytes, header_index: int, delimiter: str) -> Any:
     """Return the rows as JSON lines: the front end (arrays/front_end.py) for CSV."""
     import numpy as np
 
@@ -140,7 +152,8 @@ def _translate_rows(data: bytes, header_index: int, delimiter: str, integer_patt
     kinds = np.array([kind_by_name.get(name, kernels.IGNORED) for name in names], np.int64)
     columns, growth = (kinds, np.frombuffer(b"".join(labels), np.uint8), np.cumsum([0, *map(len, labels)])), max(map(len, labels)) // 2 + 3
 
-    forms_by_piece = []
+    marks = dict.fromkeys(_NUMBER_COLUMNS, choose_marks(set(), set(), delimiter))
+    forms_by_piece, keywords = [], set[str]()
 
     def translate_piece(pos: int, end: int, output: Output) -> None:
         text, cell = np.frombuffer(data, np.uint8)[:end], np.empty(end - pos, np.uint8)
@@ -150,19 +163,21 @@ def _translate_rows(data: bytes, header_index: int, delimiter: str, integer_patt
             pos, output.size = kernels.rewrite_csv_as_json(text, pos, ord(delimiter), columns, cell, forms, output.array, output.size)
             row, pos = _read_row(data, pos, end, delimiter) if pos < end else ([], end)
             if any(map(str.strip, row)):
-                fields = _convert_row(names, row, integer_pattern)
-                _add_forms(forms, names, row, fields)
+                fields = _convert_row(names, row, marks)
+                _add_forms(forms, keywords, names, row, fields)
                 if data[pos - 1 : pos] != b"\n" and (len(row) < len(names) or (type(fields.get("value")) is int and data[-1:].isdigit())):
                     raise Declined("its last row may be incomplete")
                 output.append(encode_line(fields), growth * (end - pos))
 
     lines = translate_text(data, begin, len(data), re.compile(b"\n"), growth, translate_piece)
     _require_simple_forms(names, np.bitwise_or.reduce(forms_by_piece).tolist())
+    if keywords and not keywords.isdisjoint(_QUOTED_WORD.findall(data.decode(errors="replace"))):
+        raise Declined("some of its values are strings with the same letters as a keyword")
     return lines
 
 
-def _add_forms(forms: Any, names: Sequence[str], row: Sequence[str], fields: Mapping[str, Any]) -> None:
-    """Note the forms (csv_kernels.py) of a row that the kernel left out."""
+def _add_forms(forms: Any, keywords: set[str], names: Sequence[str], row: Sequence[str], fields: Mapping[str, Any]) -> None:
+    """Note the forms (csv_kernels.py) and the keywords of a row that the kernel left out."""
     from splitbrain.harness.history.arrays import csv_kernels as kernels
 
     if len(row) >= len(names):
@@ -170,16 +185,27 @@ def _add_forms(forms: Any, names: Sequence[str], row: Sequence[str], fields: Map
     if is_nemesis(fields.get("process")):
         return
     for column, (name, cell) in enumerate(zip(names, row, strict=False)):
-        if name not in _DATA_COLUMNS or (cell := cell.strip()) in CERTAIN_NULLS:
-            continue
-        value = fields.get(name)
-        if isinstance(value, list | dict):
-            forms[column] |= kernels.HAS_STRING
-        elif isinstance(value, float):
-            decimals = 0 if "e" in cell.lower() else min(len(cell.partition(".")[2]), kernels.MAX_DECIMALS)
-            forms[column] |= kernels.ODD | kernels.DECIMALS << decimals | (0 if repr(value) == cell else kernels.PADDED)
-        else:
-            forms[column] |= kernels.PLAIN_TEXT if value == cell else kernels.ODD
+        if name in _DATA_COLUMNS and cell.strip():
+            if cell != cell.strip() == fields.get(name):
+                raise Declined(f"its column {name} has text with spaces around it")
+            forms[column] |= _find_form(cell.strip(), fields.get(name))
+            keywords |= list_keywords(cell)
+
+
+def _find_form(cell: str, value: Any) -> int:
+    """Return the form (csv_kernels.py) of a cell that has this value."""
+    from splitbrain.harness.history.arrays import csv_kernels as kernels
+
+    if value == cell:
+        return kernels.PLAIN_TEXT
+    if value is None:
+        return kernels.NULL_FORMS[cell] if cell in CERTAIN_NULLS else kernels.OTHER_NULL | kernels.ODD
+    if isinstance(value, float):
+        decimals = 0 if "e" in cell.lower() else min(len(cell.partition(".")[2]), kernels.MAX_DECIMALS)
+        return kernels.ODD | kernels.DECIMALS << decimals | (0 if repr(value) == cell else kernels.PADDED)
+    if is_long(value):
+        return kernels.ODD | (kernels.ROUNDED if looks_rounded(value) else kernels.UNROUNDED)
+    return kernels.HAS_STRING if isinstance(value, list | dict) else kernels.ODD
 
 
 def _require_simple_forms(names: Sequence[str], forms: Sequence[int]) -> None:
@@ -196,6 +222,10 @@ def _require_simple_forms(names: Sequence[str], forms: Sequence[int]) -> None:
             raise Declined(f"its column {name} mixes text with other values")
         if form & kernels.PADDED and (form // kernels.DECIMALS).bit_count() > 1:
             raise Declined(f"its column {name} spells fractions in several ways")
+        if (form & kernels.ANY_NULL).bit_count() > 1:
+            raise Declined(f"its column {name} spells null in several ways")
+        if form & kernels.ROUNDED and not form & kernels.UNROUNDED:
+            raise Declined(f"the long numbers in its column {name} may be rounded")
 
 
 def _read_row(data: bytes, pos: int, end: int, delimiter: str) -> tuple[list[str], int]:
@@ -214,16 +244,19 @@ def _read_row(data: bytes, pos: int, end: int, delimiter: str) -> tuple[list[str
         raise Declined("it has a row that is invalid or very long") from error
 
 
-def _convert_row(names: Sequence[str], row: Sequence[str], integer_pattern: re.Pattern[str]) -> dict[str, Any]:
+def _convert_row(names: Sequence[str], row: Sequence[str], marks: Mapping[str, Marks]) -> dict[str, Any]:
     """Return the fields of a row that the kernel left out."""
     if any(map(str.strip, row[len(names) :])):
         raise Declined("it has cells beyond the header")
+    cells = {name: cell.strip() for name, cell in zip(names, row, strict=False) if name in FIELD_NAMES}
+    if any(is_formatted(cell) for name, cell in cells.items() if name in _NUMBER_COLUMNS and not cell.isdigit()):
+        raise Declined("its numbers are formatted")  # what their separators mean depends on all rows
     try:
-        raw = _parse_row({name: cell.strip() for name, cell in zip(names, row, strict=False) if name in FIELD_NAMES}, integer_pattern)
+        raw = _parse_row(cells, marks)
     except (ValueError, msgspec.ValidationError) as error:
         raise Declined("it has a row that is not an operation") from error
     if isinstance(raw.time, str):
-        if not re.fullmatch(r"\d{1,30}(\.\d+)?", raw.time, re.ASCII):  # what any other notation means depends on all rows
+        if not _PLAIN_TIME.fullmatch(raw.time):
             raise Declined("its times are not plain numbers")
         raw.time = float(raw.time) if "." in raw.time else int(raw.time)
     raw.process = int(raw.process) if re.fullmatch(r"\d{1,18}", raw.process or "", re.ASCII) else raw.process
@@ -233,60 +266,133 @@ def _convert_row(names: Sequence[str], row: Sequence[str], integer_pattern: re.P
 def read_every_op(path: Path, data: bytes) -> History:
     """Return the history as objects, without columns."""
     text = data.decode(errors="replace")
-    header_index, delimiter, integer_pattern = _detect_dialect(path, text)
-    import csv  # imported here, since this module is loaded for every EDN file
-    import io
-
-    csv.field_size_limit(1 << 30)
-    rows = csv.reader(io.StringIO(text, newline=""), delimiter=delimiter, strict=True)
-    table: _Table | None = None
-    raws: list[RawOp] = []
-    data_cells: dict[str, list[str]] = {name: [] for name in _DATA_COLUMNS}
-    notes: list[str] = []
-    last_line, row_first_line = text.count("\n") + 1, 1
-    try:
-        for row in rows:
-            if rows.line_num > header_index and any(map(str.strip, row)):
-                if table is None:
-                    table = _Table(path, data, list(map(_normalize_name, row)))
-                elif len(row) < len(table.names) and row_first_line == last_line:
-                    raise csv.Error("the row is truncated")
-                else:
-                    cells = table.select_cells(row, row_first_line, rows.line_num)
-                    raws.append(_parse_row(dict(cells), integer_pattern))
-                    for name, texts in data_cells.items():
-                        texts.append(cells.get(name, ""))
-            row_first_line = rows.line_num + 1
-    except (csv.Error, ValueError, msgspec.ValidationError) as error:
-        # Only a last line without a newline can be truncated. Any other invalid row is an error.
-        if row_first_line != last_line or not raws:
-            raise HistoryError(f"{path}, line {row_first_line}: not an operation: {error}", way_out="fix or remove that row") from error
-        notes.append(f"the last line ({last_line}) is incomplete and was dropped")
-    for name, texts in data_cells.items():
-        _restore_texts(raws, name, texts, notes)
-    drop_truncated_number(raws, text, notes)
-    _normalize_times(path, raws, delimiter)
-    return History(convert_raw_ops(path, raws, 0), {}, notes)
+    table = _Table(path, data, *_detect_dialect(path, data))
+    table.read_rows(text)
+    raws = table.parse_rows()
+    history = History([], {}, table.notes)
+    for name in _DATA_COLUMNS:
+        if texts := table.restore_texts(raws, name):
+            history.note_interpretation(f"cells such as {max(texts):.40} were read as text, to fit the rest of the column {name}")
+    drop_truncated_number(raws, text, history.notes)
+    _mark_seconds(raws)
+    history.ops = convert_raw_ops(path, raws, 0)
+    return history
 
 
 class _Table:
-    """Matches the cells of each row with the names in the header, so that none is dropped or shifted without a word."""
+    """The rows of a file. Their cells are matched with the names in the header, so that none is dropped or shifted without a word.
 
-    def __init__(self, path: Path, data: bytes, names: list[str]) -> None:
-        self.path, self.data, self.names = path, data, names
-        self.known_columns = [(column, name) for column, name in enumerate(names) if name in FIELD_NAMES]
+    rows   the cells of the known columns by name, with any spaces around them
+    lines  the line on which each row begins
+    """
+
+    def __init__(self, path: Path, data: bytes, header_index: int, delimiter: str) -> None:
+        self.path, self.data, self.header_index, self.delimiter = path, data, header_index, delimiter
+        self.names: list[str] = []
+        self.known_columns: list[tuple[int, str]] = []
+        self.rows: list[dict[str, str]] = []
+        self.lines: list[int] = []
+        self.notes: list[str] = []
+        self.last_line = data.count(b"\n") + 1
         self.has_full_row = False
         self.shifted_line = 0  # the first row in which an unquoted number may have pushed an empty cell beyond the header
 
-    def select_cells(self, row: Sequence[str], line: int, end_line: int) -> dict[str, str]:
-        """Return the cells of the known columns by name. Raise HistoryError if the row does not fit the header."""
+    def read_rows(self, text: str) -> None:
+        """Split the text into the header and the rows. Raise HistoryError if a row does not fit the header."""
+        import csv  # imported here, since this module is loaded for every EDN file
+        import io
+
+        csv.field_size_limit(1 << 30)
+        rows, line = csv.reader(io.StringIO(text, newline=""), delimiter=self.delimiter, strict=True), 1
+        try:
+            for row in rows:
+                if rows.line_num > self.header_index and any(map(str.strip, row)):
+                    self._add_row(row, line, rows.line_num)
+                line = rows.line_num + 1
+        except csv.Error as error:
+            self._drop_last_line(line, error, bool(self.rows))
+
+    def parse_rows(self) -> list[RawOp]:
+        """Return the operations, with the value that each cell has by itself. Raise HistoryError if a row is none."""
+        marks, raws = self._find_decimal_marks(), list[RawOp]()
+        try:
+            for row in self.rows:
+                raws.append(_parse_row({name: cell.strip() for name, cell in row.items()}, marks))
+        except AmbiguousNumberError as error:
+            raise HistoryError(f"{self.path}, line {self.lines[len(raws)]}: {error}", way_out=_NUMBER_HINT) from error
+        except (ValueError, msgspec.ValidationError) as error:
+            self._drop_last_line(self.lines[len(raws)], error, bool(raws))
+            self.rows.pop()
+        return raws
+
+    def restore_texts(self, raws: Sequence[RawOp], name: str) -> set[str]:
+        """Give the operations their cells as text, where the rest of the column shows that they are no numbers or nulls. Return those."""
+        if name not in self.names:
+            return set()
+        padded_cells = [row.get(name, "") for row in self.rows]
+        cells = list(map(str.strip, padded_cells))
+        values: dict[str, Any] = {}
+        arguments, sent = list[tuple[str, str]](), list[str]()
+        for raw, cell, padded in zip(raws, cells, padded_cells, strict=True):
+            if not cell or is_nemesis(raw.process):
+                continue
+            type_ = _normalize_name(raw.type)
+            if type_ in (INVOKE, OK):  # other completions may have an error message instead
+                value = getattr(raw, name)
+                values[cell] = None if value is msgspec.UNSET else value
+            if type_ == INVOKE:
+                arguments.append((raw.f, cell))
+                sent.append(padded)
+        try:
+            if cells != padded_cells:
+                reject_significant_spaces(sent, values)
+            texts = find_text_cells(values, Counter(arguments))
+        except AmbiguousCellError as error:
+            message = f"{self.path}, line {self.lines[cells.index(error.cell)]}: in the column {name}, {error}"
+            raise HistoryError(message, way_out=error.hint) from error
+        for raw, cell in zip(raws, cells, strict=True) if texts else ():
+            if cell in texts:
+                setattr(raw, name, cell)
+        return texts
+
+    def _find_decimal_marks(self) -> dict[str, Marks]:
+        """Return what the separators mean in each column of numbers. Raise HistoryError if the times have both."""
+        shown = {
+            name: list_shown_marks(
+                (row.get(name, "").strip() for row in self.rows), may_have_addresses=name in _DATA_COLUMNS and self.delimiter != ";"
+            )
+            for name in _NUMBER_COLUMNS
+            if name in self.names
+        }
+        if len(shown.get("time", ())) > 1:
+            raise HistoryError(f"{self.path}: some times have a decimal comma, and others a decimal point", way_out="write them all alike")
+        shown_in_table = set().union(*shown.values())
+        return {name: choose_marks(marks, shown_in_table, self.delimiter) for name, marks in shown.items()}
+
+    def _drop_last_line(self, line: int, error: Exception, has_rows: bool) -> None:
+        """Note that an invalid row was truncated, which only a last line without a newline can be. Otherwise raise HistoryError."""
+        if line != self.last_line or not has_rows:
+            raise HistoryError(f"{self.path}, line {line}: not an operation: {error}", way_out="fix or remove that row") from error
+        self.notes.append(f"the last line ({line}) is incomplete and was dropped")
+
+    def _add_row(self, row: Sequence[str], line: int, end_line: int) -> None:
+        if not self.names:
+            self.names = list(map(_normalize_name, row))
+            self.known_columns = [(column, name) for column, name in enumerate(self.names) if name in FIELD_NAMES]
+        elif len(row) < len(self.names) and line == self.last_line:
+            self._drop_last_line(line, ValueError("the row is truncated"), bool(self.rows))
+        else:
+            self.rows.append(self._select_cells(row, line, end_line))
+            self.lines.append(line)
+
+    def _select_cells(self, row: Sequence[str], line: int, end_line: int) -> dict[str, str]:
         self._check_width(row, line)
         cells: dict[str, str] = {}
         for column, name in self.known_columns:
             if column >= len(row):
                 break
-            cell = row[column].strip()
-            if cells.setdefault(name, cell) != cell:
+            cell = row[column]
+            if cells.setdefault(name, cell) is not cell and cells[name].strip() != cell.strip():
                 raise HistoryError(f"{self.path}, line {line}: the two columns named {name} differ", way_out="rename or remove one of them")
             if "\ufffd" in cell and name != "error":  # elsewhere, a replaced byte could make two values equal
                 self._check_encoding(line, end_line)
@@ -309,64 +415,33 @@ class _Table:
         return HistoryError(message, way_out=_QUOTING_HINT)
 
     @cached_property
-    def _lines(self) -> list[bytes]:
+    def _encoded_lines(self) -> list[bytes]:
         return self.data.splitlines()
 
     def _check_encoding(self, line: int, end_line: int) -> None:
-        text = b"\n".join(self._lines[line - 1 : end_line])
+        text = b"\n".join(self._encoded_lines[line - 1 : end_line])
         if text.decode(errors="replace").encode() != text:
             check_utf8(self.path, b"\n" * (line - 1) + text)
 
 
-def _restore_texts(raws: Sequence[RawOp], name: str, cells: Sequence[str], notes: list[str]) -> None:
-    """Give the operations their cells as text, where the rest of the column shows that they are no numbers or nulls."""
-    values: dict[str, Any] = {}
-    arguments = set()
-    for raw, cell in zip(raws, cells, strict=True):
-        if not cell or is_nemesis(raw.process):
-            continue
-        type_ = _normalize_name(raw.type)
-        if type_ in (INVOKE, OK):  # other completions may have an error message instead
-            value = getattr(raw, name)
-            values[cell] = None if value is msgspec.UNSET else value
-        if type_ == INVOKE:
-            arguments.add((raw.f, cell))
-    if texts := find_text_cells(values, arguments):
-        for raw, cell in zip(raws, cells, strict=True):
-            if cell in texts:
-                setattr(raw, name, cell)
-        notes.append(f"cells such as {max(texts):.40} were read as text, to fit the rest of the column {name}")
+def _mark_seconds(raws: Sequence[RawOp]) -> None:
+    """If any time has a fraction, give all a decimal point: that is how raw_ops.py recognises seconds. A spreadsheet writes 5.00 as 5."""
+    timed = [(raw, raw.time) for raw in raws if isinstance(raw.time, str)]
+    if any("." in time.rstrip("0").rstrip(".") for _, time in timed):
+        for raw, time in timed:
+            raw.time = f"{time}.0" if time.isdigit() else time
 
 
-def _normalize_times(path: Path, raws: Sequence[RawOp], delimiter: str) -> None:
-    """Normalize numeric times, using the decimal separator that fits all of them. Raise HistoryError if that is ambiguous."""
-    timed = [(raw, _THOUSANDS_SEPARATOR.sub("", raw.time)) for raw in raws if isinstance(raw.time, str)]
-    fits_comma, fits_point = (all(pattern.fullmatch(time) for _, time in timed) for pattern in (_COMMA_DECIMAL, _POINT_DECIMAL))
-    if fits_comma and fits_point:  # no separator, or always three digits after it
-        ambiguous_time = next((time for _, time in timed if "," in time), "")
-        if ambiguous_time and delimiter != ";":  # spreadsheets write semicolons because the comma is their decimal separator
-            message = f"{path}: the comma in the time {ambiguous_time!r} may be a decimal comma or a thousands separator"
-            raise HistoryError(message, way_out="write times with a decimal point and no thousands separators")
-        fits_comma = bool(ambiguous_time)
-    elif not fits_comma and not fits_point:
-        return  # dates, or other notations
-    texts = [time.replace(".", "").replace(",", ".") if fits_comma else time.replace(",", "") for _, time in timed]
-    has_fraction = any("." in text.rstrip("0").rstrip(".") for text in texts)  # a spreadsheet writes 5.00 as 5
-    # If any time has a fraction, give all a decimal point: that is how raw_ops.py recognises seconds.
-    for (raw, _), text in zip(timed, texts, strict=True):
-        raw.time = f"{text}.0" if has_fraction and "." not in text else text
-
-
-def _parse_row(cells: dict[str, Any], integer_pattern: re.Pattern[str]) -> RawOp:
+def _parse_row(cells: dict[str, Any], marks: Mapping[str, Marks]) -> RawOp:
     """Convert a row's cells into an operation. Raise ValueError or msgspec.ValidationError if it is invalid.
 
-    `cells` maps column names to their texts, and is modified.
+    `cells` maps column names to their texts, and is modified. `marks` has an entry for each column of numbers.
     """
     if not cells.get("type"):
         raise ValueError("it has no type")
     for name, cell in cells.items():
-        if name in _NUMBER_COLUMNS and not cell.isdigit() and (number := integer_pattern.fullmatch(cell)):
-            cells[name] = cell = re.sub(r"[^-\d]", "", number[1])
+        if name in _NUMBER_COLUMNS and not cell.isdigit() and cell[-1:].isdigit():
+            cells[name] = cell = remove_formatting(cell, marks[name])
         if name not in _TEXT_COLUMNS:
             cells[name] = parse_cell(cell)
         elif not cell or (name not in ("type", "f") and cell.lower() in NULL_WORDS):

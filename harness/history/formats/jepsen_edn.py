@@ -20,7 +20,7 @@ from splitbrain.harness.core.util.memory import check_fits_as_objects
 from splitbrain.harness.core.util.text_encoding import normalize_text
 from splitbrain.harness.history.arrays.columns import MIN_COLUMN_BYTES as LARGE_COLUMNS
 from splitbrain.harness.history.arrays.edn_lines import read_edn_lines, translate_edn
-from splitbrain.harness.history.arrays.line_decoding import RECORD_PREFIX
+from splitbrain.harness.history.arrays.line_decoding import RECORD_PREFIX, strip_record_tags
 from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES, count_lines, find_last_line
 from splitbrain.harness.history.arrays.reading import read_arrays, read_translated, require_kernels
 from splitbrain.harness.history.arrays.txn_columns import MIN_TXN_COLUMN_BYTES, has_txns
@@ -73,7 +73,7 @@ def read(path: Path, data: bytes, arrays: bool = True) -> History:
 def _read_general(path: Path, data: bytes) -> History:
     """Return the history as objects, dropping a truncated last line with a note."""
     if data.startswith(RECORD_PREFIX):
-        data = data.replace(RECORD_PREFIX, b"{")
+        data = strip_record_tags(data)
     end = _find_complete_end(data)
     history = _parse_ops(path, data[:end])
     if end < len(data):

@@ -16,8 +16,10 @@ import msgspec
 
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import INFO
+from splitbrain.harness.core.util.colours import strip_colours
 from splitbrain.harness.core.util.memory import check_fits_as_objects
 from splitbrain.harness.core.util.text_encoding import check_utf8
+from splitbrain.harness.history.formats import HEAD_BYTES
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.jepsen.edn import EdnError, iter_forms
 from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
@@ -53,9 +55,14 @@ class _Line(NamedTuple):
 
 def recognises(head: bytes) -> bool:
     """Return whether the file begins with a printed operation or is a Jepsen log."""
+    head = _strip_colours(head)
     if _PRINTED.match(head) or _JSON.match(head) or _OLD_LOG_PREFIX.search(head):
         return True
     return _LOGGED.match(head) is not None and b"jepsen" in head
+
+
+def _strip_colours(head: bytes) -> bytes:
+    return strip_colours(head.decode(errors="replace")).encode()
 
 
 def read(path: Path, data: bytes) -> History:
@@ -92,8 +99,9 @@ def read(path: Path, data: bytes) -> History:
 
 def _iter_candidate_lines(data: bytes) -> Iterator[_Line]:
     """Yield the lines that may contain an operation."""
-    is_history_txt, is_json_log = _PRINTED.match(data) is not None, _JSON.match(data) is not None
-    for number, text in enumerate(data.decode(errors="replace").split("\n"), 1):
+    head = _strip_colours(data[:HEAD_BYTES])
+    is_history_txt, is_json_log = _PRINTED.match(head) is not None, _JSON.match(head) is not None
+    for number, text in enumerate(strip_colours(data.decode(errors="replace")).split("\n"), 1):
         if is_json_log:
             try:
                 event = msgspec.json.decode(text or "{}", type=dict[str, Any])
@@ -123,7 +131,7 @@ def _parse_operation(line: _Line) -> RawOp | None:
         return None
     process, type_, rest = match.groups()
     f, value, error = _split_fields(rest)
-    if value == TIMED_OUT:
+    if value == TIMED_OUT and f":{TIMED_OUT}" in rest.split()[:2]:  # the keyword, and not a string
         type_, value = INFO, None
     return RawOp(type_, f, value, process, time=line.date, error=error)
 

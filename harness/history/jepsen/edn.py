@@ -1,8 +1,8 @@
 """Parses EDN, as Jepsen and Elle write it, into plain Python values.
 
 Keywords, symbols and characters become strings; sets and lists become lists. Values that are equal in Clojure become equal here: a set's
-elements are sorted, whatever order they were printed in. The parser makes one pass over the tokens with an explicit stack, so deep nesting
-cannot overflow Python's.
+elements are sorted, whatever order they were printed in. Values that differ in their tags stay different (`apply_tag`). The parser makes
+one pass over the tokens with an explicit stack, so deep nesting cannot overflow Python's.
 
 Most published histories are EDN, and no maintained parser reads a 50 MB file in seconds or says where a truncated file breaks off.
 
@@ -36,6 +36,9 @@ _CHARACTER_CODE = re.compile(r"u[0-9a-fA-F]{4}|o[0-7]{1,3}")
 _INTEGER = re.compile(rb"[+-]?\d+[NM]?\Z")
 _FLOAT = re.compile(rb"[+-]?\d+(\.\d*)?([eE][+-]?\d+)?M?\Z")
 _RATIO = re.compile(rb"[+-]?\d+/0*[1-9]\d*\Z")
+PLAIN_TAGS = (b"#uuid", b"#inst", b"#")  # of ids, dates and regular expressions, which are read as their strings
+_DISCARDS = (b"#_", b"^")  # a discarded form, and metadata
+TAG_KEY = "#"
 MAX_DEPTH = 200
 MAX_DIGITS = 400
 
@@ -65,21 +68,23 @@ def parse_forms(data: bytes) -> list[tuple[int, Any]]:
 def iter_forms(data: bytes, position: int = 0, end: int | None = None) -> Iterator[tuple[int, int, Any]]:
     """Yield (begin, end, value) for each top-level form in data[position:end]. Raise EdnError at the first position that is not EDN."""
     stack: list[_OpenForm] = []
-    end, discard_depths, namespace = len(data) if end is None else end, list[int](), ""
+    prefixes: list[tuple[int, bytes]] = []  # (depth, text) of each tag or discard that waits for the next value at its depth
+    end, namespace = len(data) if end is None else end, ""
     while (match := TOKEN.match(data, position, end)) is not None:
         start, position, kind = position, match.end(), match.lastgroup
-        # Whitespace and comments match no group. Tags are ignored, so a tagged value reads as the value itself.
-        if kind is None or kind == "tag":
+        if kind is None:  # whitespace or a comment
             continue
         text = match.group(kind)
+        if kind == "tag" or text in _DISCARDS:
+            if len(prefixes) >= MAX_DEPTH:
+                raise EdnError(f"nested deeper than {MAX_DEPTH}", start)
+            prefixes.append((len(stack), text))
+            continue
         # The prefix of a namespaced map (`#:account`) applies to the form that opens next.
         if kind == "space":
             namespace = text.decode(errors="replace").lstrip("#:")
             continue
         if kind == "open":
-            if text in (b"#_", b"^"):  # a discarded form, or metadata: drop the next value at this depth
-                discard_depths.append(len(stack))
-                continue
             if len(stack) >= MAX_DEPTH:
                 raise EdnError(f"nested deeper than {MAX_DEPTH}", start)
             stack.append(_OpenForm(text, start, [], namespace))
@@ -88,8 +93,8 @@ def iter_forms(data: bytes, position: int = 0, end: int | None = None) -> Iterat
         if kind == "close":
             if not stack or _CLOSES[stack[-1].opener] != text:
                 raise EdnError(f"an unmatched {text.decode()}", start)
-            if namespace or len(stack) in discard_depths:  # it would otherwise apply to a form of a later operation
-                raise EdnError(f"a #_, ^ or #: with nothing after it but {text.decode()}", start)
+            if namespace or (prefixes and prefixes[-1][0] == len(stack)):  # it would otherwise apply to a form of a later operation
+                raise EdnError(f"a tag, #_, ^ or #: with nothing after it but {text.decode()}", start)
             opener, start, items, _ = stack.pop()
             value: Any = make_map(items, start) if opener == b"{" else make_set(items) if opener == b"#{" else items
         else:
@@ -97,9 +102,12 @@ def iter_forms(data: bytes, position: int = 0, end: int | None = None) -> Iterat
             if stack and stack[-1].space and text[:1] == b":" and len(stack[-1].items) % 2 == 0:
                 value = _qualify_key(value, stack[-1].space)
         # A value is complete. It is dropped, added to the enclosing form, or yielded if it is at the top level.
-        if discard_depths and discard_depths[-1] == len(stack):
-            discard_depths.pop()
-        elif stack:
+        prefix = b""
+        while prefixes and prefixes[-1][0] == len(stack) and (prefix := prefixes.pop()[1]) not in _DISCARDS:
+            value = value if prefix in PLAIN_TAGS else apply_tag(prefix[1:].decode(), value)
+        if prefix in _DISCARDS:
+            continue
+        if stack:
             stack[-1].items.append(value)
         else:
             yield start, position, value
@@ -108,6 +116,13 @@ def iter_forms(data: bytes, position: int = 0, end: int | None = None) -> Iterat
         raise EdnError("invalid EDN syntax", position, stack[0].start if stack and data[position] == ord('"') else -1)
     if stack:
         raise EdnError(f"a {stack[-1].opener.decode()} that is never closed", stack[-1].start, stack[0].start)
+
+
+def apply_tag(tag: str, value: Any) -> dict[str, Any]:
+    """Return a tagged value as a map, which no text equals. A record keeps its fields, and gets its tag as a further one."""
+    if isinstance(value, dict) and TAG_KEY not in value:
+        return value | {TAG_KEY: tag}
+    return {TAG_KEY + tag: value}
 
 
 def _qualify_key(name: str, namespace: str) -> str:
@@ -180,6 +195,8 @@ def parse_atom(kind: str, text: bytes, start: int) -> Any:
             return text[1:].decode()
         if text in _CONSTANTS:
             return _CONSTANTS[text]
+        if not text.decode().isprintable():  # such as nil or a number, with a NUL or a no-break space after it
+            raise EdnError(f"an invisible character in {text.decode()[:40]!r}", start)
         return _parse_number(text, start) if text[:1] in b"+-0123456789" else text.decode()
     except UnicodeDecodeError as error:
         raise EdnError("text that is not UTF-8", start) from error

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from splitbrain.harness.history.jepsen.edn import MAX_DEPTH, EdnError, iter_forms, make_map, make_set, parse_atom
+from splitbrain.harness.history.jepsen.edn import MAX_DEPTH, PLAIN_TAGS, EdnError, apply_tag, iter_forms, make_map, make_set, parse_atom
 
 _TOKEN = re.compile(rb"""[\[\](){}]|\#\{|"[^"\\]*"|[^\s,;"\[\](){}\\]+|[;"\\]""")
 _OPENS = {b"[": b"]", b"(": b")", b"{": b"}", b"#{": b"}"}
@@ -31,6 +31,7 @@ def _parse_fast(data: bytes) -> list[Any] | None:
     """Return all top-level values, or None if anything is unsupported or invalid."""
     atom_cache: dict[bytes, Any] = {}
     stack: list[tuple[bytes, list[Any]]] = []  # for each open form: its opening token, and the enclosing form's items so far
+    tags: list[tuple[int, int, bytes]] = []  # for each tag in an open form: that form's depth, the index of the tagged item, the tag
     items: list[Any] = []
     begin = 0
     while begin < len(data):
@@ -44,6 +45,8 @@ def _parse_fast(data: bytes) -> list[Any] | None:
                 items = []
             elif token in _CLOSES:
                 if not stack or _OPENS[stack[-1][0]] != token or len(stack) > MAX_DEPTH:
+                    return None
+                if tags and not _apply_tags(tags, len(stack), items):
                     return None
                 (opener, outer_items), inner_items = stack.pop(), items
                 items = outer_items
@@ -64,8 +67,22 @@ def _parse_fast(data: bytes) -> list[Any] | None:
                     atom_cache.clear()
                 atom_cache[token] = value
                 items.append(value)
-            # The token begins with # or ^. A tag is ignored; anything else needs the full parser.
-            elif _TAG.fullmatch(token) is None:
+            elif _TAG.fullmatch(token) is not None:
+                tags.append((len(stack), len(items), token))
+            else:
                 return None
         begin = end
-    return None if stack else items
+    return items if not stack and _apply_tags(tags, 0, items) else None
+
+
+def _apply_tags(tags: list[tuple[int, int, bytes]], depth: int, items: list[Any]) -> bool:
+    """Apply and remove the tags of the complete form at this depth. Return False if one has no item, or an item several."""
+    end = len(items)
+    while tags and tags[-1][0] == depth:
+        _, index, tag = tags.pop()
+        if index >= end:
+            return False
+        if tag not in PLAIN_TAGS:
+            items[index] = apply_tag(tag[1:].decode(), items[index])
+        end = index
+    return True

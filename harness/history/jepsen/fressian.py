@@ -12,7 +12,7 @@ from fractions import Fraction
 from struct import Struct
 from typing import Any, NamedTuple
 
-from splitbrain.harness.history.jepsen.edn import make_map, make_set, parse_decimal
+from splitbrain.harness.history.jepsen.edn import apply_tag, make_map, make_set, parse_decimal
 
 _TAG_CODES = {0xC0: "map", 0xC1: "set", 0xC3: "uuid", 0xC4: "regex", 0xC5: "uri", 0xC6: "bigint", 0xC7: "bigdec", 0xC8: "inst", 0xC9: "sym",
           0xCA: "key", 0xB0: "long[]", 0xB1: "double[]", 0xB2: "boolean[]", 0xB3: "int[]", 0xB4: "float[]", 0xB5: "Object[]"}  # fmt: skip
@@ -193,7 +193,7 @@ CONSTRUCTORS: dict[str, Callable[..., Any]] = {
     "char": chr,
     "uuid": lambda data: f"{data.hex()[:8]}-{data.hex()[8:12]}-{data.hex()[12:16]}-{data.hex()[16:20]}-{data.hex()[20:]}",
     "inst": lambda ms: datetime.fromtimestamp(ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "-00:00"),
-    "record": lambda name, fields: fields,
+    "record": apply_tag,
     "block-ref": BlockRef,
     **dict.fromkeys(("regex", "uri", "vec", "atom", "byte", "multiset", "throwable", "instant", "date-time"), lambda value: value),
 }

@@ -25,6 +25,12 @@ def read_values(folder, cells):
         ["1.1", "1.10"],
         ["ab", "7", "7.0"],
         ["ab", "nan", "none", "True", "true"],
+        ["#order 12", "#refund 12", "#_1 2", '#uuid "a"'],
+        ["007", "07", "007.0", "+7", "-1e3"],
+        ["١٢", "١٢.0", "１２"],
+        [":a ;x", ":a ;y", ":a :b", '"a" #x', '"a" b', "'a' 'b'"],
+        [":a", '"a"'],
+        ["10.100.100.100", "1.200.300", "1,2,3"],
     ],
 )
 def test_cells_stay_text(tmp_path, cells):
@@ -39,6 +45,13 @@ def test_cells_stay_text(tmp_path, cells):
         (["9ab0", "1234", '["9ab0", "1234"]'], ["9ab0", "1234", ["9ab0", "1234"]]),
         (["a", "1", "nil", '["a", 1]'], ["a", 1, None, ["a", 1]]),
         (["7", "7.0", "1e-05", "9007199254740993.000", "NaN"], [7, 7, 1e-05, 9007199254740993, None]),
+        (["true", "1", "{1, True}", "#{10 9}", "{10, 9}"], [True, 1, [True, 1], [9, 10], [9, 10]]),
+        (["[#order 12, #refund 12]", "[007 7 1e3 0x10 1_0]"], [["#order 12", "#refund 12"], ["007", 7, "1e3", "0x10", "1_0"]]),
+        (["[0.10000000000000000001, 9007199254740993.0]"], [["0.10000000000000000001", 9007199254740993]]),
+        (["{1:2}", "{'a' : None}", "{:a 1, :b :c}", "{}"], [{"1": 2}, {"a": None}, {"a": 1, "b": "c"}, {}]),
+        (["[[:r :x nil] [:w 1 2N]]", '[["r", "y", null]]'], [[["r", "x", None], ["w", 1, 2]], [["r", "y", None]]]),
+        (["1.250E+03", "2.5E+00", "\u22123"], [1250, 2.5, -3]),
+        (["'nil'", "'NULL'", "'a '", "'[INFO] up'", "'1000000000000000000'"], ["nil", "NULL", "a ", "[INFO] up", "1000000000000000000"]),
     ],
 )
 def test_cells_get_their_values(tmp_path, cells, values):
@@ -49,6 +62,41 @@ def test_cells_get_their_values(tmp_path, cells, values):
 def test_list_that_has_lost_elements_is_rejected(tmp_path, cell):
     with pytest.raises(HistoryError, match="line 2"):
         read_values(tmp_path, [cell])
+
+
+@pytest.mark.parametrize(
+    "cell", ["[1] #x", "[1] ;x", "[1 #_2]", "[^:m 1]", "[1], [2]", "[INFO] up", "#{1} x", "[New York, Paris]", "{1: 2, '1': 3}", "{:a}"]
+)
+def test_list_with_text_that_would_be_dropped_is_rejected(tmp_path, cell):
+    with pytest.raises(HistoryError, match="line 2"):
+        read_values(tmp_path, [cell])
+
+
+@pytest.mark.parametrize(
+    ("cells", "cause"),
+    [
+        (["1", "nil", "NULL"], "line 4: .* nil and NULL may be one value or two"),
+        (["a", "a "], "'a' and 'a ' may be one value or two"),
+        (["1 000", "1000"], "1 000 and 1000 may be one value or two"),
+        (["[:w 1 :a]", '[:w 1 "a"]'], '"a" and :a may be one value or two'),
+        (["1.1", "1.10", "[1.1]"], "a list has it as a number"),
+        (["1.2345678901234568e+18"], "a float has rounded"),
+        (["[9007199254740992.0]"], "a float has rounded"),
+        (["1234567890123450000", "1234567890123450000"], "a spreadsheet keeps only 15 digits"),
+    ],
+)
+def test_cells_that_may_be_one_value_or_two_are_rejected(tmp_path, cells, cause):
+    with pytest.raises(HistoryError, match=cause):
+        read_values(tmp_path, cells)
+
+
+@pytest.mark.parametrize(("written", "returned"), [("1.1", "1.10"), ("0.1", "0.10000000000000001"), ("1000", "1 000"), ("'a'", '"a"')])
+def test_a_store_may_return_a_value_in_its_own_notation(tmp_path, written, returned):
+    rows = [[0, "invoke", "write", written], [0, "ok", "write", written], [0, "invoke", "read", ""], [0, "ok", "read", returned]]
+    with (tmp_path / "h.csv").open("w") as file:
+        csv.writer(file).writerows([["process", "type", "f", "value"], *rows])
+    ops = read_history(tmp_path / "h.csv").ops
+    assert ops[0].value == ops[3].value
 
 
 @pytest.mark.parametrize(

@@ -51,3 +51,25 @@ def test_whole_numbers_may_have_a_decimal_comma(tmp_path):
 )
 def test_values_may_have_separators_of_thousands(tmp_path, delimiter, time, value, meant):
     assert read_table(tmp_path, delimiter, [time, "2"], value=value)[0].value == meant
+
+
+@pytest.mark.parametrize(
+    ("delimiter", "time", "value", "meant"),
+    [
+        (";", "1", "1,250", 1.25),
+        ("\t", "0,5", "1,250", 1.25),
+        ("\t", "1", "1,25", 1.25),
+        (";", "1", "-1.234,5", -1234.5),
+        (",", "1", "1.250", 1.25),
+    ],
+)
+def test_values_may_have_either_decimal_mark(tmp_path, delimiter, time, value, meant):
+    assert read_table(tmp_path, delimiter, [time, "2"], value=value)[0].value == meant
+
+
+@pytest.mark.parametrize(
+    ("delimiter", "time", "value"), [("\t", "1", "1,250"), (",", "1", "1,250"), (";", "1", "1.250"), ("\t", "0,5", "1.250")]
+)
+def test_a_value_with_two_readings_is_rejected(tmp_path, delimiter, time, value):
+    with pytest.raises(HistoryError, match=f"line 2: the .* in {value} may be a decimal .* or a thousands separator"):
+        read_table(tmp_path, delimiter, [time, "2"], value=value)
