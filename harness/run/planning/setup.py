@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from splitbrain.harness.check.losses.accepted_loss import WORKLOAD_HINT, CountsLosses
+from splitbrain.harness.check.losses.erasing import WORKLOAD_HINT, CountsLosses
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.behind import PROBE_KEY
 from splitbrain.harness.core.durations import parse_max_outage
