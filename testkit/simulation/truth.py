@@ -5,8 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 
 import msgspec
+from msgspec.structs import replace
+
+from splitbrain.harness.core.protocols.full_disk import RESTART_EVENT
+from splitbrain.harness.store.events import read_events
 
 TRUTH_FILE = "truth.json"  # in the run's folder
+ROUNDING_S = 1e-6  # between the times of events and those of the truth
 
 
 class Period(msgspec.Struct):
@@ -73,5 +78,15 @@ def write_truth(folder: Path, truth: Truth) -> None:
 
 
 def read_truth(folder: Path) -> Truth:
-    """Return the truth about the run in this folder."""
-    return msgspec.json.decode((folder / TRUTH_FILE).read_bytes(), type=Truth)
+    """Return the truth about the run in this folder. The restart after a full disk has no load, so its outage and roles are left out."""
+    truth = msgspec.json.decode((folder / TRUTH_FILE).read_bytes(), type=Truth)
+    for restart in (event for event in read_events(folder / "events.jsonl") if event["event"] == RESTART_EVENT):
+        end_s = restart["time"] / 1e9 - ROUNDING_S
+        truth.outages, truth.terms, truth.claims = (_cut(periods, end_s) for periods in (truth.outages, truth.terms, truth.claims))
+    return truth
+
+
+def _cut(periods: list[Period], end_s: float) -> list[Period]:
+    """Return the periods as they were known at this time."""
+    begun = [period for period in periods if period.from_s < end_s]
+    return [period if period.to_s is not None and period.to_s < end_s else replace(period, to_s=None) for period in begun]
