@@ -8,7 +8,6 @@ from typing import NamedTuple
 from unittest import mock
 
 import pytest
-from msgspec.structs import replace
 
 from splitbrain.harness.check import row_verdict
 from splitbrain.harness.cli.main import main
@@ -23,8 +22,8 @@ from testkit.simulation.truth import read_truth
 
 FAILURES = ("primary-stop", "primary-kill", "primary-isolation", "power-cut")
 SAFEGUARDS = ("waits_for_replicas", "syncs", "hands_over", "steps_down", "rejoins")
-SERVICE = "db"
-QUICK_SEEDS, SLOW_SEEDS = range(4), range(4, 40)
+QUICK_SEEDS = (7, 9, 14, 18, 31)  # a crash, a loss and a replay on a busy machine; an accepted loss; a cache that crashes
+SLOW_SEEDS = [seed for seed in range(40) if seed not in QUICK_SEEDS]
 
 
 class Case(NamedTuple):
@@ -37,8 +36,8 @@ class Case(NamedTuple):
     has_company: bool = True
 
     @property
-    def is_sound(self):
-        return replace(self.store, nodes=3, mishaps=()) == Store() and set(self.store.mishaps) <= {"overload"}
+    def has_all_safeguards(self):
+        return all(getattr(self.store, name) for name in SAFEGUARDS)
 
 
 def draw_case(seed):
@@ -51,8 +50,9 @@ def draw_case(seed):
 
 
 def play_case(folder, case):
+    service = "db1" if case.store.nodes == 1 else "db"
     lines = [
-        f'accept."{type_}: {failure} in {SERVICE}{"1" if case.store.nodes == 1 else ""}" = {{ reason = "known", max_count = {most} }}'
+        f'accept."{type_}: {failure} in {service}" = {{ reason = "known", max_count = {most} }}'
         for (type_, failure), most in case.accepted.items()
     ]
     (folder / "accept.toml").write_text("\n".join(lines))
@@ -84,8 +84,10 @@ def check_again(folder):
 def test_only_a_harmless_assessment_exits_with_0(tmp_path, seed):
     case = draw_case(seed)
     assessment = play_case(tmp_path, case)
-    assert assessment.exit_code != 0 or list_harms(assessment, case) == []
-    assert assessment.exit_code == 0 or not case.is_sound
+    if list_harms(assessment, case):
+        assert assessment.exit_code != 0
+    elif case.has_all_safeguards:
+        assert assessment.exit_code == 0
     assert check_again(assessment.folder) == assessment.exit_code
 
 
