@@ -91,6 +91,8 @@ def _describe_node(event: Mapping[str, Any], history: History, context: CheckCon
     fault = _find_breaking_fault(node, stuck.get("of"), history, context)
     if fault is not None:
         witness["after"] = format_fault_phrase(fault)
+    if event.get("stuck"):
+        witness["stuck"] = True
     state, has_quote, _ = event["says"].partition(LAST_LINE_MARKER)
     if stuck:
         witness |= {"line": stuck["line"], "says": stuck["says"]}

@@ -152,7 +152,8 @@ ROW_RULES: list[Callable[[Try], Iterable[Ruling]]] = [
 
 def _may_be_due_to_load(finding: Finding, played: Try) -> bool:
     type_ = finding.reason.code
-    is_stuck = any(anomaly.type == type_ and "line" in anomaly.witness for anomaly in played.results.anomalies)  # it logged why
+    witnesses = [anomaly.witness for anomaly in played.results.anomalies if anomaly.type == type_]
+    is_stuck = any("line" in witness or "stuck" in witness for witness in witnesses)  # at an error or an old address, so not just slow
     return type_ in FIGURES or (type_ in TIMEOUTS and played.part.was_overloaded and not is_stuck)
 
 
