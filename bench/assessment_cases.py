@@ -75,6 +75,6 @@ def _judge_row(label: Label, failure: str, row: Row | None) -> str:
         return "unknown"
     if row["valid"] is False and failure in LABELLED_FAILURES:
         return "" if failure in label.must + label.may else f"unexpected {', '.join(row['findings'])}"
-    if failure in label.must:
+    if failure in label.must and row["valid"] is True:
         return "no finding"
     return "a figure is missing" if row["lost"] is None or row["writes_down_s"] is None else ""

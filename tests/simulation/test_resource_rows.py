@@ -123,3 +123,4 @@ def test_a_restart_that_is_refused_earns_no_valid(tmp_path, monkeypatch):
     monkeypatch.setattr(SimulatedFaults, "stop", AsyncMock(side_effect=Unsupported("a sidecar would be stopped too")))
     assessment = run(tmp_path, Store(nodes=1), "--nemesis", "assess,disk-full")
     assert assessment.results.valid == "unknown"
+    assert [reason.code for reason in assessment.rows["disk-full"].reasons] == ["recovery-undecided"]

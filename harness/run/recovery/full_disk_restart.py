@@ -50,7 +50,7 @@ class FullDiskRestart:
         try:
             await self._plane.stop(token, nodes, max(map(self._choose_grace_s, nodes)))
         except Unsupported as refusal:
-            self._events.emit(RESTART_REFUSED_EVENT, {"nodes": nodes, "says": refusal.seen})
+            self._events.emit(RESTART_REFUSED_EVENT, {"nodes": nodes, "says": str(refusal)})
             return frozenset()
         self._events.emit(RESTART_EVENT, {"nodes": nodes, "of": self._fault.invoked})
         await self._plane.undo(token)
