@@ -28,6 +28,7 @@ from splitbrain.harness.history.keys import has_named_key
 MIN_ATTEMPTS = 5
 UNDECIDED = "recovery-undecided"
 HINT = "find the cause of that error in the nodes' logs; if the system only needs more time, raise -o ready_timeout"
+KEYS_HINT = "find the cause of that error in the nodes' logs: they serve other keys, and failed less often before the faults"
 VIA_HINT = "the servers are ready, so check the entry point's health checks and its list of servers; or raise -o ready_timeout"
 
 
@@ -91,7 +92,8 @@ def _judge_refusal(run: Run, service: Service, subject: str, outage: Measured, f
     after_s = (outage.gap.end - lifted) / SECOND
     headline = f"{subject} were still failing {after_s:.0f} s after the last fault was lifted"
     if excuse := _find_excuse(run, service, outage, attempts, is_long):
-        findings.doubts.append(Reason(UNDECIDED, f"{headline}, but {excuse}", findings.describe(outage), HINT))
+        hint = HINT if _has_lasting_keys(run, service, outage) else KEYS_HINT  # no wait of the run is for such keys
+        findings.doubts.append(Reason(UNDECIDED, f"{headline}, but {excuse}", findings.describe(outage), hint))
     elif is_wait_spoiled(run.events[OVERLOAD_EVENT], since, outage.gap.end):
         findings.doubts.append(Reason(UNDECIDED, f"{headline}, but the machine was overloaded", findings.describe(outage), OVERLOAD_HINT))
     else:

@@ -25,6 +25,8 @@ MAX_SILENCE_NS = 2 * MAX_PAUSE_NS
 SAMPLED_USES = 1000
 # By how many standard deviations a measured share may be off. The worst of many series is further off than the one healthy phase.
 HEALTHY_DEVIATIONS, SERIES_DEVIATIONS = 2.0, 3.0
+# Conflicts and "busy" answers also vary with the load and the machine, so their odds must have grown by at least this factor.
+USUAL_DRIFT = 2.0
 MAX_SETBACK = 4  # a series is over once it has had this many refusals fewer than a raised share would give
 
 
@@ -58,8 +60,9 @@ def _list_excessive_refusals(service: Service) -> Ints:
     # The errors that the healthy system gave only once show how often it gives one that it has not given before.
     is_usual = np.array([healthy_errors[error] >= MIN_OCCURRENCES for error in errors], np.bool_)
     found = [refusals[:0]]
-    for is_counted in (is_usual, ~is_usual):
-        _, usual_share = _bound_share(int((is_counted & is_healthy).sum()), healthy_count, HEALTHY_DEVIATIONS)
+    for is_counted, drift in ((is_usual, USUAL_DRIFT), (~is_usual, 1.0)):
+        _, share = _bound_share(int((is_counted & is_healthy).sum()), healthy_count, HEALTHY_DEVIATIONS)
+        usual_share = drift * share / (drift * share + 1 - share)
         found += _find_raised_series(service, refusals[is_counted & ~is_healthy], trials, usual_share)
     return np.concatenate(found)
 

@@ -70,6 +70,12 @@ def test_a_dead_shard_or_a_raised_rate_shows_among_usual_refusals_until_it_ends(
         assert measure_down_s(row) == pytest.approx(HEALED_S - FAULT_S, rel=0.5), seed
 
 
+def test_conflicts_that_drift_with_the_load_are_no_outage():
+    for seed in SEEDS:
+        verdict, row = check(write_new_keys, seed, 0.15, trouble=BUSY, share=0.15)
+        assert (verdict.valid, measure_down_s(row)) == (True, 0), seed
+
+
 def test_a_system_that_gives_only_its_usual_refusal_has_not_recovered():
     assert check(write_new_keys, 0, 0.4, trouble=BUSY)[0].counts == {"not-recovered": 1}
 
