@@ -16,6 +16,10 @@ NULL_WORDS = frozenset({"", "null", "nil", "none", "nan", "n/a"})  # in any case
 _SCIENTIFIC = re.compile(r"-?\d(?:[.,](?P<decimals>\d+))?E\+(?P<exponent>\d+)", re.ASCII)  # as spreadsheets write it
 
 
+class IncompleteRowError(ValueError):
+    """A row is invalid in a way that a file which was cut off would explain."""
+
+
 def parse_cell(cell: str) -> Any:
     """Return the value of a cell. Raise ValueError for a rounded number or a malformed list."""
     if cell.isascii() and cell.isdigit() and (cell[0] != "0" or len(cell) == 1):
@@ -24,7 +28,9 @@ def parse_cell(cell: str) -> Any:
         try:
             return parse_collection(cell)
         except (MalformedListError, RecursionError) as error:
-            raise ValueError(f"{cell[:40]!r} is not a list or map: {error}; if it is text, put it in single quotes") from error
+            is_open = sum(map(cell.count, "[{(")) > sum(map(cell.count, ")}]"))
+            error_type = IncompleteRowError if is_open else ValueError
+            raise error_type(f"{cell[:40]!r} is not a list or map: {error}; if it is text, put it in single quotes") from error
     if (number := _SCIENTIFIC.fullmatch(cell)) and len(number["decimals"] or "") < int(number["exponent"]):
         raise ValueError(f"{cell} is a number that a spreadsheet rounded: save the column as text")
     if number:

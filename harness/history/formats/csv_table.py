@@ -20,7 +20,7 @@ from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.core.util.text_encoding import check_utf8
 from splitbrain.harness.history.arrays.reading import read_translated, require_kernels
-from splitbrain.harness.history.formats.csv_cells import NULL_WORDS, parse_cell
+from splitbrain.harness.history.formats.csv_cells import NULL_WORDS, IncompleteRowError, parse_cell
 from splitbrain.harness.history.formats.csv_columns import (
     AmbiguousCellError,
     find_text_cells,
@@ -249,7 +249,7 @@ def _convert_row(names: Sequence[str], row: Sequence[str], marks: Mapping[str, M
     if any(map(str.strip, row[len(names) :])):
         raise Declined("it has cells beyond the header")
     cells = {name: cell.strip() for name, cell in zip(names, row, strict=False) if name in FIELD_NAMES}
-    if any(is_formatted(cell) for name, cell in cells.items() if name in _NUMBER_COLUMNS and not cell.isdigit()):
+    if any(is_formatted(cell) for name, cell in cells.items() if name in _NUMBER_COLUMNS and not cell.isalnum()):
         raise Declined("its numbers are formatted")  # what their separators mean depends on all rows
     try:
         raw = _parse_row(cells, marks)
@@ -320,9 +320,11 @@ class _Table:
                 raws.append(_parse_row({name: cell.strip() for name, cell in row.items()}, marks))
         except AmbiguousNumberError as error:
             raise HistoryError(f"{self.path}, line {self.lines[len(raws)]}: {error}", way_out=_NUMBER_HINT) from error
-        except (ValueError, msgspec.ValidationError) as error:
+        except (IncompleteRowError, msgspec.ValidationError) as error:
             self._drop_last_line(self.lines[len(raws)], error, bool(raws))
             self.rows.pop()
+        except ValueError as error:
+            raise self._make_row_error(self.lines[len(raws)], error) from error
         return raws
 
     def restore_texts(self, raws: Sequence[RawOp], name: str) -> set[str]:
@@ -331,12 +333,14 @@ class _Table:
             return set()
         padded_cells = [row.get(name, "") for row in self.rows]
         cells = list(map(str.strip, padded_cells))
+        nemeses = set(filter(is_nemesis, {raw.process for raw in raws}))
+        types = {type_: _normalize_name(type_) for type_ in {raw.type for raw in raws}}
         values: dict[str, Any] = {}
         arguments, sent = list[tuple[str, str]](), list[str]()
         for raw, cell, padded in zip(raws, cells, padded_cells, strict=True):
-            if not cell or is_nemesis(raw.process):
+            if not cell or raw.process in nemeses:
                 continue
-            type_ = _normalize_name(raw.type)
+            type_ = types[raw.type]
             if type_ in (INVOKE, OK):  # other completions may have an error message instead
                 value = getattr(raw, name)
                 values[cell] = None if value is msgspec.UNSET else value
@@ -359,7 +363,7 @@ class _Table:
         """Return what the separators mean in each column of numbers. Raise HistoryError if the times have both."""
         shown = {
             name: list_shown_marks(
-                (row.get(name, "").strip() for row in self.rows), may_have_addresses=name in _DATA_COLUMNS and self.delimiter != ";"
+                [row.get(name, "").strip() for row in self.rows], may_have_addresses=name in _DATA_COLUMNS and self.delimiter != ";"
             )
             for name in _NUMBER_COLUMNS
             if name in self.names
@@ -372,15 +376,18 @@ class _Table:
     def _drop_last_line(self, line: int, error: Exception, has_rows: bool) -> None:
         """Note that an invalid row was truncated, which only a last line without a newline can be. Otherwise raise HistoryError."""
         if line != self.last_line or not has_rows:
-            raise HistoryError(f"{self.path}, line {line}: not an operation: {error}", way_out="fix or remove that row") from error
+            raise self._make_row_error(line, error) from error
         self.notes.append(f"the last line ({line}) is incomplete and was dropped")
+
+    def _make_row_error(self, line: int, error: Exception) -> HistoryError:
+        return HistoryError(f"{self.path}, line {line}: not an operation: {error}", way_out="fix or remove that row")
 
     def _add_row(self, row: Sequence[str], line: int, end_line: int) -> None:
         if not self.names:
             self.names = list(map(_normalize_name, row))
             self.known_columns = [(column, name) for column, name in enumerate(self.names) if name in FIELD_NAMES]
         elif len(row) < len(self.names) and line == self.last_line:
-            self._drop_last_line(line, ValueError("the row is truncated"), bool(self.rows))
+            self._drop_last_line(line, IncompleteRowError("the row is truncated"), bool(self.rows))
         else:
             self.rows.append(self._select_cells(row, line, end_line))
             self.lines.append(line)
@@ -438,9 +445,9 @@ def _parse_row(cells: dict[str, Any], marks: Mapping[str, Marks]) -> RawOp:
     `cells` maps column names to their texts, and is modified. `marks` has an entry for each column of numbers.
     """
     if not cells.get("type"):
-        raise ValueError("it has no type")
+        raise IncompleteRowError("it has no type")
     for name, cell in cells.items():
-        if name in _NUMBER_COLUMNS and not cell.isdigit() and cell[-1:].isdigit():
+        if name in _NUMBER_COLUMNS and not cell.isalnum() and cell[-1:].isdigit():
             cells[name] = cell = remove_formatting(cell, marks[name])
         if name not in _TEXT_COLUMNS:
             cells[name] = parse_cell(cell)

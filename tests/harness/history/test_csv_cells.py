@@ -144,3 +144,10 @@ def test_text_that_is_no_table_lacks_a_header(tmp_path):
     (tmp_path / "h.csv").write_text("hello\n")
     with pytest.raises(HistoryError, match="has no row that names the columns of a history"):
         read_history(tmp_path / "h.csv", "csv")
+
+
+@pytest.mark.parametrize("cell", ["1.23457E+19", "[1] more", "1.2345678901234568e+18"])
+def test_a_last_row_without_a_newline_is_not_dropped_for_a_whole_cell(tmp_path, cell):
+    (tmp_path / "h.csv").write_text(f"process,type,f,value\n0,invoke,read,\n0,ok,read,{cell}")
+    with pytest.raises(HistoryError, match="line 3"):
+        read_history(tmp_path / "h.csv")
