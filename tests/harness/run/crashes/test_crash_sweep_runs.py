@@ -151,12 +151,12 @@ def test_store_in_another_language_is_swept(tmp_path, is_atomic):
 @pytest.mark.cluster
 @pytest.mark.timing
 @needs_programs("redis-server")
-@pytest.mark.parametrize(("persistence", "valid"), [("aof-always", True), ("none", "unknown")])
-def test_server_is_swept_and_held_to_what_its_options_promise(tmp_path, persistence, valid):
+@pytest.mark.parametrize(("persistence", "valid"), [("aof-always", True), ("none", False)])
+def test_server_is_swept_and_its_options_excuse_no_loss(tmp_path, persistence, valid):
     options = ["-o", "topology=single", "-o", f"persistence={persistence}", "--nemesis", "kill", "--stop-on-anomaly"]
     result = json.loads(splitbrain("search", "redis", "--crash-points", *options, "--store", tmp_path, "--json", timeout=280).stdout)
     assert result["valid"] == valid, result["reason"]
-    assert ["-o persistence=aof-always" in each["unpromised"] for each in result["findings"]] == ([] if valid is True else [True])
+    assert any("-o persistence=aof-always" in note for note in result["notes"]) != valid
 
 
 @pytest.mark.parametrize("cluster", [pytest.param("docker", marks=[*DOCKER, pytest.mark.long])])
