@@ -99,7 +99,7 @@ class Clock(Fault):
         before = await _measure_leads(running, targets)
         outcome = await self._skew(plane, token, targets, params)
         if outcome.result == "failed":
-            return Outcome("skipped", outcome.why, {**outcome.evidence, "impossible": True})
+            return Outcome("skipped", outcome.why, {**outcome.evidence, "impossible": True, "lacking": True})
         if outcome.result != "injected":
             return outcome
         after, _ = await asyncio.gather(_measure_leads(running, targets), asyncio.sleep(params["back_after"]))

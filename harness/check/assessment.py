@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
+from splitbrain.harness.check.assessment_gaps import GAP_ACCEPTED
 from splitbrain.harness.check.assessment_rules import ASSESSMENT_RULES, EPISODES_UNDECIDED, Played, describe_absence, lacks_only_time
 from splitbrain.harness.check.remedies.fixes import list_open_risks
 from splitbrain.harness.check.restarts.left_broken import LEFT_BROKEN
@@ -31,6 +32,7 @@ from splitbrain.harness.store.files import is_regular_file
 from splitbrain.harness.store.results import Results
 
 FIRST_TRY = "(first try)"
+LIMITS = (EPISODES_UNDECIDED, GAP_ACCEPTED)  # the reasons of waivers that a verdict repeats
 _SEVERITY: dict[bool | str, int] = {True: 0, "unknown": 1, False: 2}
 Item = TypeVar("Item")
 
@@ -90,6 +92,9 @@ def judge_assessment(folder: Path, record: AssessmentRecord, parts: Mapping[str,
     results.assessment = [row for row in rows if row.failure != EPISODES]
     assessed.episodes = [row for row in rows if row.failure == EPISODES]
     results.rulings = list(dict.fromkeys(rulings))
+    found = {finding.name for row in (*rows, *assessed.first_tries) for finding in row.findings}
+    found.update(ruling.rule for ruling in rulings)  # a gap's rule has the name of its line
+    assessed.unused = [name for name in record.accepted if name not in found]
     results.valid = (decision := decide(results.rulings)).valid
     _add_reasons(results, record, decision, [*rows, *assessed.first_tries])
     return results
@@ -117,8 +122,6 @@ def _combine(
     results.notes = [*record.notes, *results.notes]
     results.assessed = assessed
     assessed.leading = ranked[0].part if ranked else ""
-    found = {finding.name for row in rows for finding in row.findings}
-    assessed.unused = [name for name in record.accepted if name not in found]
     if record.interrupted:
         results.cut_short = results.cut_short or "the assessment was interrupted"
     return results
@@ -175,7 +178,7 @@ def _list_limits(results: Results, rows: Sequence[AssessedRow]) -> Iterator[Reas
     """Yield what a verdict without a violation does not cover."""
     assert results.assessed is not None
     waivers = [ruling for ruling in results.rulings if isinstance(ruling, Waiver)]
-    yield from (waiver.reason for waiver in waivers if waiver.rule in (ACCEPT, CACHE) or waiver.reason.code == EPISODES_UNDECIDED)
+    yield from (waiver.reason for waiver in waivers if waiver.rule in (ACCEPT, CACHE) or waiver.reason.code in LIMITS)
     for row in rows:
         own = results.parts[row.part]
         if own.valid is True:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from splitbrain.harness.check.assessment_gaps import judge_unplayable_rows, judge_untested
 from splitbrain.harness.check.row_verdict import NOT_PLAYED, NOT_TESTED
 from splitbrain.harness.core.rulings import Doubt, Ruling, Scope, Waiver
 from splitbrain.harness.core.verdict import CUT_SHORT, Reason
@@ -55,8 +56,20 @@ def rule_on_short_episodes(played: Played) -> Iterator[Ruling]:
         yield Waiver("short-episodes", reason, settles=tuple(Scope(code=code) for code in LACK_OF_TIME), part=row.part)
 
 
+def rule_on_untested_services(played: Played) -> Iterator[Ruling]:
+    """Each store needs rows, and each member must have joined its cluster, unless the user has left it out."""
+    return judge_untested(played.record)
+
+
+def rule_on_unplayable_rows(played: Played) -> Iterator[Ruling]:
+    """A row that applies is not settled by a machine that cannot play it."""
+    return judge_unplayable_rows(played.record)
+
+
 ASSESSMENT_RULES: list[Callable[[Played], Iterable[Ruling]]] = [
     rule_on_interruption,
+    rule_on_untested_services,
+    rule_on_unplayable_rows,
     rule_on_missing_rows,
     rule_on_nothing_played,
     rule_on_short_episodes,

@@ -3,6 +3,10 @@
 accept."not-recovered: power-cut in db" = "we rebuild replicas by hand"
 accept."lost-write: primary-isolation in db" = { reason = "replication is asynchronous", max_loss = "10s" }
 
+Another kind of line leaves out a store or a member that was not tested:
+
+accept."not-tested: search" = "it is rebuilt from the database"
+
 The same file may have the lines and keys of a recording (recording/accepted.py). Each kind of run skips those of the other.
 """
 
@@ -26,6 +30,7 @@ OUTAGE_TYPES = ("outage-too-long", "majority-outage")
 RECORDING_KEYS = ("ignore", "data", "within")
 HINT = 'copy the `to accept` lines of a verdict; the bounds are max_loss = "10s", max_outage = "30s" and max_count = 100'
 _ROW_NAME = re.compile(r"(?P<type>\S+): (?P<failure>\S+) in [^/]+")
+_GAP_NAME = re.compile(r"not-tested: (\S+|broker \d+)")
 _RECORDED_NAME = re.compile(r".+: .+ in .+")
 _SERVICE_AT_END = re.compile(r" in [\w.-]+$")  # a route has a method and a path
 
@@ -42,8 +47,15 @@ def name_finding(type_: str, failure: str, service: str) -> str:
     return f"{type_}: {failure} in {service}"
 
 
+def name_gap(service: str) -> str:
+    """Return the name by which the file leaves out a store or a member."""
+    return f"not-tested: {service}"
+
+
 def is_row_name(name: str) -> bool:
-    """Return whether a name is that of an assessment's finding, and not of a recording's."""
+    """Return whether a name is that of an assessment's finding or gap, and not of a recording's finding."""
+    if _GAP_NAME.fullmatch(name):
+        return True
     match = _ROW_NAME.fullmatch(name)
     return match is not None and match["failure"] in (*list_failure_names(), EPISODES)
 

@@ -6,7 +6,8 @@ import msgspec
 
 from splitbrain.harness.core.fixes import Fix, Override
 from splitbrain.harness.core.verdict import Reason
-from splitbrain.harness.store.assessment import AssessedService, Part, UntestedService
+from splitbrain.harness.store.assessment import AssessedService, Part
+from splitbrain.harness.store.untested import UntestedService
 
 
 class RowFinding(msgspec.Struct, omit_defaults=True):

@@ -10,17 +10,20 @@ import os
 import shutil
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Literal
 
 import msgspec
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.fixes import Override
 from splitbrain.harness.store.files import is_regular_file, list_regular_files, read_regular_file, replace_file
+from splitbrain.harness.store.untested import UntestedService
 
 ASSESSMENT_FILE, PARTS_FOLDER = "assessment.json", "parts"
 OWN_FILES = ("results.json", "report.md", "report.html", "error.txt")  # those of a part say nothing about the whole
 FORMAT_VERSION = 1
 EPISODES = "episodes"  # in place of a failure: the part that plays the default episodes after the rows
+Obstacle = Literal["", "machine", "guard"]
 
 
 class AssessedService(msgspec.Struct, omit_defaults=True):
@@ -42,18 +45,6 @@ class AssessedService(msgspec.Struct, omit_defaults=True):
     application: str = ""
 
 
-class UntestedService(msgspec.Struct, omit_defaults=True):
-    """A service of the project that holds data, or might seem to, but got no rows.
-
-    why         as a clause
-    holds_data  false if it is known to store nothing
-    """
-
-    name: str
-    why: str
-    holds_data: bool = True
-
-
 class Part(msgspec.Struct, omit_defaults=True):
     """One failure of one service.
 
@@ -61,6 +52,7 @@ class Part(msgspec.Struct, omit_defaults=True):
     folder        its run, relative to the assessment's folder; "" if none has begun
     not_played    why it was not played, or why its run has no verdict
     is_missing    it applies to the system and was allowed, but has no verdict; the assessment then cannot be valid
+    obstacle      what has kept it from being played although it applies: the machine, or a guard of a running project
     unhealthy     what was still wrong with the system after its run; its row then cannot be valid
     steps         the fault of each step, if the failure has several
     set_aside     for a first try: why its row was played again
@@ -75,6 +67,7 @@ class Part(msgspec.Struct, omit_defaults=True):
     is_missing: bool = False
     unhealthy: str = ""
     steps: list[str] = []
+    obstacle: Obstacle = ""
     set_aside: str = ""
     was_overloaded: bool = False
 
@@ -93,6 +86,7 @@ class AssessmentRecord(msgspec.Struct):
 
     notes     on Splitbrain's own work, such as starting a fresh copy
     accepted  the lines of --accept, by the name of their finding
+    nemesis   the values of --nemesis
     finished  false while the command runs, and if it was killed
     leading   once it is finished: the part whose files are also at the top of the folder
     first_tries  the runs of rows that were played again; what they have seen counts too
@@ -108,6 +102,7 @@ class AssessmentRecord(msgspec.Struct):
     finished: bool = False
     leading: str = ""
     untested: list[UntestedService] = []
+    nemesis: list[str] = []
     first_tries: list[Part] = []
 
     def is_cache(self, name: str) -> bool:

@@ -137,7 +137,9 @@ class ScheduleDriver:
             elif why := cluster.unpromised.get(self.faults[name].effect) or cluster.unpromised.get(name):
                 unfit[name] = why
         unfit |= dict.fromkeys(request.excluded, "--nemesis leaves it out")
-        unfit |= find_unsupported_faults(self.faults, cluster.mechanisms)
+        unsupported = find_unsupported_faults(self.faults, cluster.mechanisms)
+        self._without_mechanism = unsupported.keys() - unfit.keys()
+        unfit |= unsupported
         return judge_faults(self.faults, cluster.hazards, named, unfit, find_lacking_effects(cluster.mechanisms))
 
     def _note_left_out(self, wanted: Iterable[str]) -> None:
@@ -366,8 +368,8 @@ class ScheduleDriver:
     def possible(self, mechanisms: Mapping[str, Mechanism]) -> dict[str, dict[str, Any]]:
         """Return, for each fault, whether this run can inject it and if not, why.
 
-        "drawn" marks faults that only a mix chose, "withheld" those that were left out to protect data, and "danger" says what a named one
-        could destroy.
+        "drawn" marks faults that only a mix chose, "withheld" those that were left out to protect data, "lacking" those for which the
+        cluster has no mechanism, and "danger" says what a named one could destroy.
         """
         return {kind: self._describe_fault(kind, mechanisms) for kind in self.asked}
 
@@ -380,6 +382,8 @@ class ScheduleDriver:
             facts["drawn"] = True
         if kind in self.clearance.withheld:
             facts["withheld"] = True
+        if kind in self._without_mechanism:
+            facts["lacking"] = True
         if kind in self.dangerous:
             facts["danger"] = self.dangerous[kind]
         return facts

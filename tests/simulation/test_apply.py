@@ -132,7 +132,9 @@ def test_a_search_of_the_stored_plan_is_one_of_the_changed_project(tmp_path, mon
 
 
 def test_an_override_that_cannot_be_rehearsed_is_not_valid(tmp_path, monkeypatch):
-    monkeypatch.setattr(parts, "explain_omission", lambda failure, _: "the clients cannot follow" if failure.name == "apply" else "")
+    monkeypatch.setattr(
+        parts, "find_omission", lambda failure, _: parts.Omission("the clients cannot follow") if failure.name == "apply" else None
+    )
     assessment = apply(tmp_path, SINGLE, ERASES, "primary-kill")
     assert (assessment.exit_code, assessment.rows["primary-kill"].valid) == (2, True)
 

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.check.rules.cut_short import doubt_early_end
 from splitbrain.harness.check.rules.discarded_data import doubt_after_change, doubt_after_discard, doubt_dropped_data
+from splitbrain.harness.check.rules.gaps import doubt_gaps
 from splitbrain.harness.check.rules.max_loss import apply_loss_limit
 from splitbrain.harness.check.rules.nothing_observed import doubt_without_observations
 from splitbrain.harness.check.rules.stray_load import doubt_stray_load
@@ -38,6 +39,7 @@ RULES: list[Rule] = [
     doubt_missing_fields,
     doubt_uncertain_init,
     doubt_without_observations,
+    doubt_gaps,
     apply_loss_limit,
 ]
 

@@ -24,6 +24,7 @@ NO_DATA = re.compile(
 # A write-ahead log may end in .log too, but it has a number for a name, or other files beside it.
 MESSAGE_LOG = re.compile(r"(?!.*/\d+\.log$).*[._](log|out|err)(\.[\w.-]+)?|.*/logs?/.*\.(json|txt|csv)|.*/log(file)?")
 DATA_WORD = re.compile(r"(?<![a-z])(data|r?db|sqlite|x?wal|aof|raft|store|journal|(bin|commit|data|tx|txn|x)log)(?![a-z])", re.IGNORECASE)
+DATABASE_FILE = re.compile(r".*\.(db|sqlite3?|duckdb|wal)(-wal)?")
 SIDE_FOLDER = re.compile(r"/(tmp|temp|run|shm|etc|conf|config|\.?cache|logs?|certs?|secrets?|src|static|public)/")
 RUNTIME_MOUNT = re.compile(r"/(dev|run|var/run)(/.*)?")  # in memory in most containers; data is there only if a setting says so
 CODE_MOUNT = re.compile(r".*/(app|code|workspace|html|www)")
@@ -33,6 +34,7 @@ SHARED_FOLDER = re.compile(r"/|/(home|mnt|opt|run|srv|tmp|usr(/local)?(/share|/v
 INNER_FOLDER = re.compile(r"(/member(/wal|/snap)?|/appendonlydir|/version-2|/jetstream/[^/]+/streams(/.*)?)$")
 ABSOLUTE_PATH = re.compile(r"(?<![^\s=,])/[^\s=,]+")
 GENERAL_VARIABLE = re.compile(r"\w*(HOME|PWD|PATH|TMPDIR)")
+ANONYMOUS_VOLUME = re.compile(r"[0-9a-f]{64}")  # the names that Docker makes up
 HOST_NAME_PLACEHOLDER = "HOSTNAME"
 
 
@@ -64,6 +66,11 @@ def derive_data_folders(container: Container, opened: Iterable[str], changed: It
 def select_data_files(opened: Iterable[str]) -> tuple[str, ...]:
     """Return those of the files that are open for writing which hold data."""
     return tuple(sorted({path for path in filter(_may_be_data, opened) if DATA_WORD.search(path) or not is_within(path, "/var/log")}))
+
+
+def select_database_files(written: Iterable[str]) -> tuple[str, ...]:
+    """Return those of the files that an embedded database has written. It may open them only for a request."""
+    return tuple(sorted(set(filter(DATABASE_FILE.fullmatch, written))))
 
 
 def find_host_named_folder(container: Container) -> str:

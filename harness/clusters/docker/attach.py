@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.attached import run_data
+from splitbrain.harness.clusters.attached.data_folders import ANONYMOUS_VOLUME
 from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker.copies.events import emit_origin
 from splitbrain.harness.clusters.docker.engine import LABEL, ROLE, RUN, Engine
@@ -63,7 +64,7 @@ def select_containers(engine: Engine, attach: Attach) -> ContainerSelection:
         raise SetupError(problem, "nothing was touched", f"docker unpause {' '.join(paused)}")
     if not running:
         raise _none_running_error(chosen, states, _exited_last(engine, chosen))
-    left_out = [_left_out(each, states[each["Id"]].says) for each in chosen if not states[each["Id"]].runs]
+    left_out = [_describe_stopped(each, states[each["Id"]]) for each in chosen if not states[each["Id"]].runs]
     return ContainerSelection(_number_nodes(running), left_out + _unselected_siblings(all_containers, chosen, attach))
 
 
@@ -239,6 +240,12 @@ def _unselected_siblings(all_containers: Containers, chosen: Containers, attach:
 def _left_out(container: dict[str, Any], why: str) -> ExcludedContainer:
     aliases = _container_names(container)
     return ExcludedContainer(aliases.name, why, (aliases.group, *aliases.also))
+
+
+def _describe_stopped(container: dict[str, Any], state: ContainerState) -> ExcludedContainer:
+    mounts = [] if state.finished else container.get("Mounts") or []
+    paths = [mount["Destination"] for mount in mounts if not ANONYMOUS_VOLUME.fullmatch(mount.get("Name", ""))]
+    return _left_out(container, state.says)._replace(down_with=tuple((container["Image"], path) for path in paths))
 
 
 def _none_running_error(chosen: Containers, states: dict[str, ContainerState], last: Collection[str]) -> SetupError:

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.clusters.attached.data_folders import derive_data_folders, select_data_files
+from splitbrain.harness.clusters.attached.data_folders import derive_data_folders, select_data_files, select_database_files
 from splitbrain.harness.clusters.attached.restart_risks import Inspected
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import run_once
@@ -55,6 +55,7 @@ def add_storage(engine: Engine, container: Container, inspection: Inspected, pro
         container,
         data_folders=derive_data_folders(container, opened, changed),
         open_data_files=files,
+        database_files=select_database_files([*opened, *changed]),
         generated_host_name=host_name,
         names_data_by_host=bool(host_name) and any(host_name in path for path in files),
         host_places=_locate_mounts(probed["mountinfo"], inspection),

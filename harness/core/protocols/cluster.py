@@ -75,11 +75,13 @@ class ExcludedContainer(NamedTuple):
     """A container of an attached project that is not a node, so faults do not affect it.
 
     `name` is its owner's name for it, `why` the reason for the exclusion, and `also` its other names, beginning with its service.
+    If it is down although it should run, `down_with` has its image with each path at which it mounts a named volume or a host folder.
     """
 
     name: str
     why: str
     also: tuple[str, ...] = ()
+    down_with: tuple[tuple[str, str], ...] = ()
 
 
 class Ssh(msgspec.Struct, frozen=True):

@@ -52,6 +52,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     host_names its host name and its aliases in networks; only Docker tells these
     data_folders  the folders in which its processes are seen to write data, whatever program they run
     open_data_files  those of their files that are open for writing; only Docker tells these
+    database_files  those of its open or changed files that are an embedded database, such as SQLite's; only Docker tells these
     generated_host_name  its host name, if Docker has made that up; a new container then gets another
     names_data_by_host  the path of one of its `open_data_files` has that name
     hides_files  its files could not be listed, so `data_folders` may lack some
@@ -98,6 +99,7 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     generated_host_name: str = ""
     host_places: Mapping[str, str] = {}
     uninspected_sharers: Mapping[str, Mapping[str, str]] = {}
+    database_files: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "processes", tuple(map(strip_emulator, self.processes)))

@@ -11,6 +11,8 @@ from splitbrain.harness.core.fix_steps import Step
 
 UNTRACED = "system calls are traced only if Splitbrain's launcher starts the server, and your containers keep their entry points"
 
+NO_VOLUME = "no service has a writable volume of its own"  # why a copy has no disks
+
 
 class DiskRequest(msgspec.Struct, frozen=True):
     """What a run needs from the disks of its copy.
@@ -113,6 +115,9 @@ class Copy(msgspec.Struct, frozen=True):
     absent_stores  each service that seems to hold data but is left out -> why, as a clause
     data_services  the services that seem to be a store or a part of one, by their settings alone
     workers   the services that have neither finished nor opened a port at its start
+    stalled   each of those that only repeats an error -> what it does, as the end of a sentence
+    folder_owners  the services that alone mount the data folder of a well-known server, and so are no jobs even if they have ended
+    dependencies  service -> those in its `depends_on`
     """
 
     id: str
@@ -129,6 +134,9 @@ class Copy(msgspec.Struct, frozen=True):
     data_services: tuple[str, ...] = ()
     workers: tuple[str, ...] = ()
     change: PendingChange | None = None
+    stalled: dict[str, str] = {}
+    folder_owners: tuple[str, ...] = ()
+    dependencies: dict[str, tuple[str, ...]] = {}
 
     @property
     def environment(self) -> dict[str, str]:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from msgspec.structs import replace
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.failures.declaration import Design, Failure
+from splitbrain.harness.core.protocols.copies import NO_VOLUME
 from splitbrain.harness.core.row_events import ROW_LOAD
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.experiments.assessment.wishes import explain_unwanted
@@ -13,7 +16,8 @@ from splitbrain.harness.run.planning.default_load import find_loss_workload
 from splitbrain.harness.run.planning.setup import Setup, set_up
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.request import Request
-from splitbrain.harness.store.assessment import Part
+from splitbrain.harness.run.preparation.survey import SystemReport
+from splitbrain.harness.store.assessment import Obstacle, Part
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import has_database
 from splitbrain.harness.store.results import Results
@@ -24,16 +28,36 @@ HEALTHY_BEFORE_POWER_CUT_S = 2.0  # the disks are synced after the first write, 
 IDLE_LIMIT_S = 1.0  # applies if the cluster turns out to lack the row's fault
 RECOVERY_T = 10.0  # for the backstop of a row, which must not cut a slow system's recovery short
 DISK_FAULTS = frozenset({"power", "disk_full"})
+TARGETS_FAULTS = frozenset({"log_recycling"})  # the target has the mechanism, and not the machine
+PROJECT_FAULTS = frozenset({"address_change", "compose_down", "host_restart", "process_crash"})  # nodes that a run creates have none
+
+
+class Omission(NamedTuple):
+    """Why a row is not played. Without an `obstacle`, it does not apply. `was_tried` is true if only its run could tell."""
+
+    why: str
+    obstacle: Obstacle = ""
+    was_tried: bool = False
+
+    def record(self, part: Part, plan: Plan) -> None:
+        """Put it into the part of a row that the user's plan has not left out."""
+        is_named = self.obstacle == "guard" and part.failure in plan.selected_failures
+        part.not_played, part.obstacle = self.why, self.obstacle
+        part.is_missing = self.obstacle == "machine" or is_named or (self.was_tried and plan.require_faults)
 
 
 def list_row(request: Request, service: str, failure: Failure, decision: Decision) -> Part:
     """Return the part of a failure before it is played: either with the reason for leaving it out, or as missing."""
     setup = set_up_row(decision, failure)
     design = setup.design_failure()
-    omission = explain_omission(failure, setup) or explain_unwanted(request, failure)
-    if not omission and (lack := _explain_lack_of_disks(design, setup.plan)):
-        return Part(service, failure.name, design.says, not_played=lack, is_missing=request.plan.require_faults)
-    return Part(service, failure.name, design.says, not_played=omission or NOT_REACHED, is_missing=not omission)
+    row, unwanted = Part(service, failure.name, design.says), explain_unwanted(request, failure)
+    omission = find_omission(failure, setup)
+    if unwanted:
+        return replace(row, not_played=omission.why if omission else unwanted)
+    if omission := omission or _find_lack_of_disks(design, setup.plan, decision.system):
+        omission.record(row, request.plan)
+        return row
+    return replace(row, not_played=NOT_REACHED, is_missing=True)
 
 
 def set_up_row(decision: Decision, failure: Failure) -> Setup:
@@ -58,36 +82,42 @@ def set_up_episodes(decision: Decision, limit_s: float, untraced: str = "") -> S
     return set_up(replace(plan, admission=admission, round_limit=limit_s, time_limit=min(plan.time_limit, limit_s)))
 
 
-def explain_omission(failure: Failure, setup: Setup) -> str:
-    """Return why a row cannot or must not be played, as far as that is known before its run; else ""."""
+def find_omission(failure: Failure, setup: Setup) -> Omission | None:
+    """Return why a row cannot or must not be played, as far as that is known before its run."""
     design, plan = setup.design_failure(), setup.plan
     if design.inapplicable:
-        return design.inapplicable
+        return Omission(design.inapplicable)
     if failure.copy_only and plan.is_borrowed:
-        return failure.copy_only
+        return Omission(failure.copy_only, "guard")
     if plan.attach and not plan.admission.inspected:  # the run's own survey decides
-        return ""
+        return None
     clearance = setup.schedule(setup.nodes).clearance
-    refusals = (clearance.explain_refusal(fault) for fault in design.faults)
-    return next(filter(None, refusals), "")
+    for fault in design.faults:
+        if why := clearance.explain_refusal(fault):
+            return Omission(why, "guard" if fault in clearance.withheld else "")
+    return None
 
 
-def _explain_lack_of_disks(design: Design, plan: Plan) -> str:
-    """Return why the copy has no disks that can fail, if the failure needs them; else "". Its run would only find that out again."""
+def _find_lack_of_disks(design: Design, plan: Plan, system: SystemReport | None) -> Omission | None:
+    """Return why the copy has no disks that can fail, if the failure needs them. Its run would only find that out again."""
     disks = plan.copy.disks if plan.copy is not None else {}
     if disks.get("works", True) or DISK_FAULTS.isdisjoint(design.faults):
-        return ""
-    return f"{disks['why']}; {disks['mend']}"
+        return None
+    has_no_files = disks["why"] == NO_VOLUME and system is not None and not any(row.data_folders for row in system.nodes)
+    return Omission(f"{disks['why']}; {disks['mend']}", "" if has_no_files else "machine", was_tried=True)
 
 
-def explain_late_omission(design: Design, results: Results) -> str:
-    """Return why a row's run has left out its faults, or "" if it has not, or has found a violation without them."""
+def find_late_omission(design: Design, plan: Plan, results: Results) -> Omission | None:
+    """Return why a row's run has left out its faults; None if it has not, or has found a violation without them."""
     if results.valid is False:
-        return ""
+        return None
     if any(reason.code == "recovery-undecided" for reason in results.list_reasons()):  # a full disk can break a node that says nothing
-        return ""
+        return None
     for fault in design.faults:
         facts = results.coverage.get("faults", {}).get(fault, {})
-        if not facts.get("possible", True):
-            return str(facts["why"])
-    return ""
+        if facts.get("possible", True):
+            continue
+        applies = fault not in TARGETS_FAULTS and (bool(plan.attach) or fault not in PROJECT_FAULTS)
+        obstacle: Obstacle = "guard" if facts.get("withheld") else "machine" if facts.get("lacking") and applies else ""
+        return Omission("; ".join([str(facts["why"]), *results.left_behind]), obstacle, was_tried=True)
+    return None

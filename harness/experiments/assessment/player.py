@@ -17,8 +17,9 @@ from splitbrain.harness.core.failures.declaration import Failure
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.assessment.parts import (
     NOT_REACHED,
-    explain_late_omission,
-    explain_omission,
+    Omission,
+    find_late_omission,
+    find_omission,
     set_up_episodes,
     set_up_row,
 )
@@ -109,8 +110,8 @@ class Player:
         failure = find_failure(part.failure)
         assert failure is not None
         setup = set_up_row(decision, failure)
-        if omission := explain_omission(failure, setup):  # a running system may have got data meanwhile
-            part.not_played, part.is_missing = omission, False
+        if omission := find_omission(failure, setup):  # a running system may have got data meanwhile
+            omission.record(part, self._stage.request.plan)
             return
         design = setup.design_failure()
         if len(design.lines) > 1:
@@ -119,8 +120,8 @@ class Player:
         results = self._run_part(attempt, setup, decision, quiet=True)
         if results is None:
             return
-        if omission := explain_late_omission(design, results):
-            self._drop_run(attempt, [omission, *results.left_behind])
+        if omission := find_late_omission(design, setup.plan, results):
+            self._drop_run(attempt, omission)
             return
         self.unfit = _find_damage(results, setup)
         # Two primaries have had a minute already. A running project still gets more, since no other row could follow otherwise.
@@ -180,10 +181,10 @@ class Player:
         self._note_begun(part)
         return folder
 
-    def _drop_run(self, attempt: Attempt, reasons: list[str]) -> None:
+    def _drop_run(self, attempt: Attempt, omission: Omission) -> None:
         """Forget a run that injected nothing."""
         part = attempt.part
-        part.not_played, part.is_missing = "; ".join(reasons), self._stage.request.plan.require_faults
+        omission.record(part, self._stage.request.plan)
         shutil.rmtree(self._folder / part.folder, ignore_errors=True)
         attempt.results, part.folder = None, ""
 

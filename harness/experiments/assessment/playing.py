@@ -76,7 +76,7 @@ class Assessment:
             self._admitted[service.name] = decision
         if not self._admitted:
             raise errors[0]
-        record.untested = self._stage.list_untested()
+        record.untested, record.nemesis = self._stage.list_untested(), self._request.plan.nemesis_words
 
     def _list_untestable_rows(self, record: AssessmentRecord, service: Service, error: SplitbrainError) -> None:
         if service.system is None:

@@ -18,15 +18,15 @@ from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.experiments.assessment.progress import hide_progress
 from splitbrain.harness.experiments.assessment.room import Baseline
 from splitbrain.harness.experiments.assessment.services import Service, list_services
-from splitbrain.harness.experiments.assessment.untested import list_untested
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.facts import Facts, inspect_selection, open_system
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.selection import UNTOUCHED
 from splitbrain.harness.run.preparation.survey import BROKEN_PREFIX, SystemReport
-from splitbrain.harness.store.assessment import UntestedService
+from splitbrain.harness.run.preparation.untested import list_untested
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import get_faulted_plan
+from splitbrain.harness.store.untested import UntestedService
 
 HEALTH_WAIT_S, HEALTH_POLL_S = 20.0, 1.0
 
@@ -35,8 +35,14 @@ class Stage:
     """The system on which the rows are played. `resources` must hold nothing but the `open_system` that gave the facts."""
 
     def __init__(self, request: Request, facts: Facts, resources: ExitStack, baseline: Baseline) -> None:
-        self.request, self._facts, self._resources, self.baseline = request, facts, resources, baseline
-        self.services = {service.name: service for service in list_services(request, facts)}
+        self.request, self._resources, self.baseline = request, resources, baseline
+        self._adopt_project(facts)
+
+    def _adopt_project(self, facts: Facts) -> None:
+        """Take the facts of a project's first copy. The assessment records the members that this one lacks."""
+        self.request = replace(self.request, known_absent=frozenset(member.name for member in facts.absent_members))
+        self._facts = facts
+        self.services = {service.name: service for service in list_services(self.request, facts)}
 
     @property
     def is_replaceable(self) -> bool:
@@ -49,9 +55,9 @@ class Stage:
         return self._facts.located
 
     def list_untested(self) -> list[UntestedService]:
-        """Return the project's data services that get no rows; [] if no survey shows which containers do."""
+        """Return the project's data services that get no rows, as far as a survey shows which containers do."""
         systems = [service.system for service in self.services.values() if service.system is not None]
-        return list_untested(self._facts, systems) if systems else []
+        return list_untested(self._facts, systems) if systems else list(self._facts.absent_members)
 
     def renew(self) -> None:
         """Replace the copy. Raise SplitbrainError if the new one does not start, or has other services."""
@@ -64,9 +70,8 @@ class Stage:
     def apply_change(self) -> None:
         """From now on, use copies that start with the override of --apply. Raise SplitbrainError if the first does not start."""
         self._discard_copy()
-        self.request = replace(self.request, plan=self.request.plan.after_change())
-        self._facts = self._resources.enter_context(open_system(self.request))
-        self.services = {service.name: service for service in list_services(self.request, self._facts)}
+        self.request = replace(self.request, plan=self.request.plan.after_change(), known_absent=frozenset())
+        self._adopt_project(self._resources.enter_context(open_system(self.request)))
 
     def _discard_copy(self) -> None:
         with contextlib.suppress(CopyDiscarded), self._resources.pop_all():
@@ -86,6 +91,7 @@ class Stage:
             del os.environ[name]
         os.environ.update(self.baseline.environment)
         twin = Stage(self.request, self._facts, resources, self.baseline)
+        twin.request = self.request  # the present copy may lack other members than the first
         twin._open_copy()
         assert twin.located.copy is not None
         if len(twin.located.copy.disks.get("devices", ())) < len(first.disks.get("devices", ())):

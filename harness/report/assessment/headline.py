@@ -14,6 +14,7 @@ from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.restarts import STAYS_DOWN
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.verdict import CUT_SHORT
+from splitbrain.harness.report.assessment.gaps import list_gaps
 from splitbrain.harness.report.assessment.losses import format_share, rank_loss
 from splitbrain.harness.report.assessment.rows import (
     describe_service,
@@ -52,13 +53,16 @@ APART_FROM_LOSS = (CRASH, NOT_RECOVERED, STAYS_DOWN, NO_FAILOVER, STEP_FAILED, L
 
 
 def write_headline(results: Results) -> str:
-    """Return the escaped headline. The services that decide the verdict come first."""
+    """Return the escaped headline. The gaps and services that decide the verdict come first."""
     assessed = get_assessed(results)
     deciding = {row.service for row in list_played(results) if row.valid == results.valid}
     services = sorted(assessed.services, key=lambda service: (service.name not in deciding, bool(service.cache)))
     clauses = [_describe_service_outcome(results, service) for service in services]
     headline = "; ".join(clauses) or "no failure was played"
-    if untested := [service.name for service in assessed.untested if service.holds_data]:
+    gaps = [doubt.reason.headline for doubt in list_gaps(results)]
+    headline = "; ".join([headline, *gaps] if results.valid is False else [*gaps, headline])
+    others = [service for service in assessed.untested if not service.gap or service.describe_gap().headline not in gaps]
+    if untested := [service.name for service in others if service.holds_data]:
         headline += f"; the data of {', '.join(untested)} was not tested"
     if results.valid == "unknown" and any(reason.code == CUT_SHORT for reason in results.reasons):
         headline = f"the run was cut short: {headline}"

@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.assessment.findings import COST_LABEL, UNKNOWN_COST, locate_action
+from splitbrain.harness.report.assessment.gaps import describe_accepted_gaps, list_gap_lines, list_gaps
 from splitbrain.harness.report.assessment.rows import (
     format_seconds,
     get_assessed,
@@ -64,7 +65,7 @@ def describe_scope(results: Results) -> Iterator[Part]:
     assessed = get_assessed(results)
     yield "change", _describe_changes(results)
     yield REST_LABEL, _collect(results, _describe_remarks)
-    yield "accepted", _collect(results, _describe_accepted)
+    yield "accepted", [*_collect(results, _describe_accepted), *describe_accepted_gaps(results)]
     caches = [service for service in assessed.services if service.cache]
     yield "cache", [f"{cache.name} has {cache.cache}, so its losses fail nothing; with --max-loss 0s they do" for cache in caches]
     yield "failover", _describe_takeovers(results)
@@ -116,9 +117,10 @@ def describe_advice(results: Results) -> Iterator[Part]:
         yield "try the fix", [_quote_command(override.command)]
         yield "its options", list(_explain_client_options(results, override.command))
     hints = [reason.hint for row in rows if not lacks_only_time(row) for reason in row.reasons]
+    hints += [doubt.reason.hint for doubt in list_gaps(results)]
     yield NEXT_STEP_LABEL, list(dict.fromkeys(hints))
     yield COPY_LABEL, _collect_standing(results, COPY_LABEL)[:1]
-    if lines := [line for row in failed for line in list_accept_lines(row, results.parts[row.part])]:
+    if lines := [*(line for row in failed for line in list_accept_lines(row, results.parts[row.part])), *list_gap_lines(results)]:
         yield ACCEPT_LABEL, [*lines, *ACCEPT_HINT.splitlines()]
 
 

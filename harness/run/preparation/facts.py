@@ -19,6 +19,7 @@ from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.restart_evidence import RestartEvidence
 from splitbrain.harness.core.system_files import has_toml_suffix
 from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.run.preparation.absent_members import list_absent_members
 from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.run.preparation.database import Database, survey_database
 from splitbrain.harness.run.preparation.evidence import Trial, announce_evidence, chooses_faults, gather_evidence
@@ -28,6 +29,7 @@ from splitbrain.harness.run.preparation.startup import await_startup
 from splitbrain.harness.run.preparation.survey import ProjectReport, inspect_hosts, inspect_project
 from splitbrain.harness.store.plan import Plan, check_attach
 from splitbrain.harness.store.resolve import request_database
+from splitbrain.harness.store.untested import UntestedService
 
 PROJECT_HINT = "--compose FILE or PROJECT, --context NAME --namespace NAME, --label key=value or --containers a,b,c"
 _WITH_ALL_FEATURES = ScheduleCluster(
@@ -45,6 +47,7 @@ class Facts(msgspec.Struct, frozen=True):
     measured   target -> the failover time that `prepare --measure` has saved
     is_final   the run's own process has made the survey, so there will be no other
     evidence   whether a borrowed project returns whole from a fault
+    absent_members  those that its systems lack, and that the user has not left out
     """
 
     located: Plan
@@ -53,6 +56,7 @@ class Facts(msgspec.Struct, frozen=True):
     measured: Mapping[str, float] = {}
     is_final: bool = False
     evidence: RestartEvidence = RestartEvidence()
+    absent_members: list[UntestedService] = []
 
 
 @contextlib.contextmanager
@@ -66,6 +70,7 @@ def open_system(request: Request, inspect: Callable[[Plan], ProjectReport] | Non
     if request.is_series:  # each of the many runs would keep its copy or its data
         plan = msgspec.structs.replace(plan, keep=False, keep_data=False)
     with provide_copy(plan) as plan:
+        plan = _expect_absences(request, plan)
         if inspect is not None:
             project = await_startup(plan, partial(inspect, _plan_survey(request, plan)), needs_system=False)
         elif request.has_containers:
@@ -74,7 +79,8 @@ def open_system(request: Request, inspect: Callable[[Plan], ProjectReport] | Non
         else:
             project = ProjectReport([], {})
         database = _find_database(request, plan, project)
-        facts = Facts(deepcopy(plan), project, database, _load_measured_times(plan, project))
+        absent = list_absent_members(plan, project, project.systems if database is None else [*project.systems, database.system])
+        facts = Facts(deepcopy(plan), project, database, _load_measured_times(plan, project), absent_members=absent)
         if inspect is None and request.has_containers and plan.is_borrowed:
             facts = msgspec.structs.replace(facts, evidence=_gather_evidence(request, facts))
         yield facts
@@ -84,6 +90,13 @@ def implies_default_faults(target: str, facts: Facts) -> bool:
     """A system file, an application and a client program on a copy get them, as a detected system does. Other named targets get none."""
     is_program_on_copy = target == "program" and bool(facts.located.compose_files)
     return not target or has_toml_suffix(target) or facts.database is not None or is_program_on_copy
+
+
+def _expect_absences(request: Request, plan: Plan) -> Plan:
+    if plan.copy is None:
+        return plan
+    stalled = dict.fromkeys(request.known_absent, "was absent from an earlier copy") | plan.copy.stalled
+    return msgspec.structs.replace(plan, copy=msgspec.structs.replace(plan.copy, stalled=stalled))
 
 
 def _gather_evidence(request: Request, facts: Facts) -> RestartEvidence:

@@ -7,7 +7,9 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
+from splitbrain.harness.clusters.attached.data_folders import is_within
 from splitbrain.harness.clusters.detection import find_proxy_program
+from splitbrain.harness.core.protocols.cluster import ExcludedContainer
 from splitbrain.harness.core.protocols.containers import SHELL_SCRIPT_FLAG, Container
 from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.system_files import FileTarget
@@ -51,6 +53,12 @@ def is_like(container: Container, node: Container) -> bool:
     if not container.command or container.command != node.command:
         return container.image == node.image and not set(container.ports).isdisjoint(node.ports)
     return container.image == node.image or container.env.keys() == node.env.keys()
+
+
+def list_stopped_members(nodes: Sequence[Container], left_out: Iterable[ExcludedContainer]) -> list[str]:
+    """Return the containers that are down, and have the image of one of these nodes and a volume where that keeps its data."""
+    signs = {(node.image, path) for node in nodes for path in node.volumes if any(is_within(each, path) for each in node.data_folders)}
+    return [container.name for container in left_out if not signs.isdisjoint(container.down_with)]
 
 
 def selects_by_name(target: str) -> bool:

@@ -19,6 +19,7 @@ class Request(msgspec.Struct, frozen=True):
     other_options  the words to append to each suggested command
     is_assessment  it is for the runs on one service of an assessment
     jobs           how many rows of an assessment to play at once; None lets the load decide
+    known_absent   the members whose absence an assessment has recorded; its further copies do not wait for them
     """
 
     plan: Plan
@@ -30,6 +31,7 @@ class Request(msgspec.Struct, frozen=True):
     is_assessment: bool = False
     jobs: int | None = None
     accepts_real_effects: bool = False
+    known_absent: frozenset[str] = frozenset()
 
     def leaves_open(self, option: str) -> bool:
         """Return whether Splitbrain may choose this option's value."""

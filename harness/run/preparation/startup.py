@@ -83,7 +83,8 @@ def _list_startups(project: ProjectReport, began: float, needs_health: bool, nee
 
 def _list_late_members(plan: Plan, project: ProjectReport, began: float) -> list[Sign]:
     """Return each sign that a system will get more members. Weak evidence gets a short time, which `ready_timeout` does not extend."""
-    candidates = list(filter(late_members.may_get_server, project.unknown))
+    stalled = plan.copy.stalled if plan.copy is not None else {}
+    candidates = [each for each in project.unknown if each.service not in stalled and late_members.may_get_server(each)]
     targets = [plan.target] if plan.target else list(list_registered("targets"))
     strong, weak = [], []  # each a reason, and the start of the container that it is about
     for container in candidates:

@@ -8,12 +8,16 @@ from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.survey import SystemReport
+from splitbrain.harness.run.preparation.untested import list_gaps_of_run
 from splitbrain.harness.store.events import EventLog
+from splitbrain.harness.store.untested import GAPS_EVENT
 
 
 def record_subject(decision: Decision, application: str, events: EventLog) -> None:
-    """Emit the event `subject`, and a warning about members that the run leaves out. `application` is the one that gets the load, or ""."""
+    """Emit the event `subject`, and what the run leaves out. `application` is the one that gets the load, or ""."""
     system = decision.system
+    if gaps := list_gaps_of_run(decision.request, decision.facts, system):
+        events.emit(GAPS_EVENT, {"services": msgspec.to_builtins(gaps)})
     if system is None:
         return
     name = name_system(system)
@@ -24,7 +28,7 @@ def record_subject(decision: Decision, application: str, events: EventLog) -> No
     storage["host_named_folders"] = {row.service: row.host_named_folder for row in system.nodes if row.host_named_folder}
     storage["shared_data"] = msgspec.to_builtins(system.shared_data)
     events.emit("subject", {"says": says, **storage, "cache": system.cache})
-    if system.absent_members:
+    if system.absent_members and not decision.facts.absent_members:  # a gap says more
         events.emit("warning", {"says": describe_absent_members(system)})
 
 

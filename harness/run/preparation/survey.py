@@ -69,6 +69,7 @@ from splitbrain.harness.core.util.user_code import call_hook, to_user_error
 from splitbrain.harness.run.preflight.fault_notices import EFFECTS_NEEDING_OWN_NODES
 from splitbrain.harness.run.preparation.application import Api, ApplicationReport, OpenApi, inspect_application
 from splitbrain.harness.run.preparation.coordinators import locate_coordinators
+from splitbrain.harness.run.preparation.late_members import list_stopped_members
 from splitbrain.harness.run.preparation.relations import inspect_separately, note_outside_manager
 from splitbrain.harness.run.preparation.unknown_services import UnknownService, find_unknown_services
 from splitbrain.harness.run.preparation.volatile_settings import read_volatile_settings
@@ -377,6 +378,7 @@ async def _inspect_systems(
     _note_shared_data(reports, environment.seen)
     for system, each in inspected:
         _judge(each, environment.seen, copy)
+        each.absent_members += list_stopped_members([environment.seen[node] for node in system.instances], environment.left_out)
         each.started = max(environment.seen[node].started for node in system.instances)
         if isinstance(environment, Project):  # --via needs Docker
             each.entry_points = list_entry_points(system, environment.seen, load_target_class(system.target).ports.get("client", 0))

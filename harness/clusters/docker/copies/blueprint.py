@@ -29,6 +29,7 @@ class Blueprint:
             whether it exists. Their mounts stay bind mounts, whose sources begin with `binds.STAGE` until `filling.py` has made the copies
     emptied        those of the seeds and staged paths whose copies get only the owner and mode
     data_services  those that seem to be a store or a part of one
+    folder_owners  those that alone mount the data folder of a well-known server
     original_tags  service with a build -> the tags that its image may have in the original
     gaps           what the copy lacks, each as a clause, since that may explain a failed start
     """
@@ -44,6 +45,7 @@ class Blueprint:
     original_ports: tuple[PublishedPort, ...] = ()
     emptied: set[str] = field(default_factory=set)
     data_services: list[str] = field(default_factory=list)
+    folder_owners: list[str] = field(default_factory=list)
     absent_stores: dict[str, str] = field(default_factory=dict)
     original_tags: dict[str, list[str]] = field(default_factory=dict)
     gaps: list[str] = field(default_factory=list)

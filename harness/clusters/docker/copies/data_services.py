@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import posixpath
 import re
+from collections.abc import Collection
 
 from splitbrain.harness.clusters.attached.restart_risks import DATA_PATH
 from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.services import OTHER_DATABASES
+from splitbrain.harness.clusters.stores import is_operators_tool
 
 # Words in the names of stores, brokers, and the managers of their failovers.
 PRODUCT = re.compile(
@@ -31,14 +33,23 @@ ENGINE_FOLDER = re.compile(r"/var/lib/(docker|containerd|containers)(/.*)?")
 
 def list_data_services(services: Model) -> list[str]:
     """Return the services that seem to be a store, or a part of one."""
-    found = [name for name, service in services.items() if _is_known_store(name, service) or _owns_server_folder(services, name)]
+    found = [name for name, service in services.items() if _is_known_store(name, service) or owns_server_folder(services, name)]
     if found:
         return [name for name in services if any(_are_peers(services, name, store) for store in found)]
     # The store is then of an unknown kind, or has a name of its own.
-    return [name for name in services if has_own_data(services, name) or _has_peers(services, name)]
+    return [name for name in services if _has_own_data(services, name) or _has_peers(services, name)]
 
 
-def has_own_data(services: Model, name: str) -> bool:
+def may_be_store(services: Model, name: str, data_services: Collection[str]) -> bool:
+    """Return whether a service that will not run, and so cannot be observed, may be a store. A tool or a store's client is none."""
+    service = services[name]
+    if is_operators_tool(name, service.get("image", "")):
+        return False
+    is_client = any(other in data_services for other in service.get("depends_on", ()))
+    return name in data_services or (_has_own_data(services, name) and not is_client)
+
+
+def _has_own_data(services: Model, name: str) -> bool:
     """Return whether a service has a mount for data that no other one can write to."""
     return any(DATA_PATH.search(target) and not ENGINE_FOLDER.fullmatch(target) for target in _list_own_targets(services, name))
 
@@ -54,7 +65,7 @@ def _list_own_targets(services: Model, name: str) -> list[str]:
     return [mount["target"] for mount in _list_writable_mounts(services[name]) if mount.get("source") not in shared]
 
 
-def _owns_server_folder(services: Model, name: str) -> bool:
+def owns_server_folder(services: Model, name: str) -> bool:
     """This outweighs a name like a tool's, such as admin-db: a tool would share the folder with its server."""
     return any(map(SERVER_FOLDER.fullmatch, _list_own_targets(services, name)))
 

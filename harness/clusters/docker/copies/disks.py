@@ -27,13 +27,12 @@ from splitbrain.harness.clusters.docker.copies.disks_folders import add_data_vol
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.folders import NON_DATA_PATH
 from splitbrain.harness.clusters.docker.volumes import create_device_volume, create_disks
-from splitbrain.harness.core.protocols.copies import DiskRequest
+from splitbrain.harness.core.protocols.copies import NO_VOLUME, DiskRequest
 from splitbrain.harness.core.protocols.recreation import Backing
 
 COMPOSE_LABEL = "com.docker.compose"
 PLACEHOLDER_HASH = "placeholder"  # it differs from that of any service, so Compose replaces the container
 THREADS = 8
-NO_VOLUME = "no service has a writable volume of its own"
 
 
 class Replica(NamedTuple):

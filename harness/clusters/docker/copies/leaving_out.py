@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 from fnmatch import fnmatchcase
 
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model, Obstacle
-from splitbrain.harness.clusters.docker.copies.data_services import has_own_data, list_data_services
+from splitbrain.harness.clusters.docker.copies.data_services import list_data_services, may_be_store, owns_server_folder
 from splitbrain.harness.core.errors import UsageError
 
 SHARED_NAMESPACES = ("network_mode", "pid", "ipc")
@@ -33,7 +33,8 @@ class Omissions:
         self._blueprint, self._required = blueprint, required
         self._services: Model = blueprint.model["services"]
         blueprint.data_services = list_data_services(self._services)
-        self._holders = {*blueprint.data_services, *(name for name in self._services if has_own_data(self._services, name))}
+        blueprint.folder_owners = [name for name in self._services if owns_server_folder(self._services, name)]
+        self._holders = [name for name in self._services if may_be_store(self._services, name, blueprint.data_services)]
 
     def leave_out_named(self, without: Collection[str]) -> None:
         """Leave out the services of --without. Raise UsageError for an unknown one, or if none would remain."""

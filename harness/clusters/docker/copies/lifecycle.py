@@ -33,7 +33,7 @@ from splitbrain.harness.clusters.docker.copies.images import ImageSupply, name_d
 from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
 from splitbrain.harness.clusters.docker.copies.leaving_out import ALL_SERVICES
 from splitbrain.harness.clusters.docker.copies.marker import mark_copy
-from splitbrain.harness.clusters.docker.copies.networks import check_host_is_outside, check_subnets_are_free
+from splitbrain.harness.clusters.docker.copies.networks import check_host_is_outside, check_subnets_are_free, count_replicas
 from splitbrain.harness.clusters.docker.copies.original import survey_original
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
@@ -127,7 +127,8 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         removal.callback(remember_workers, source)
         for note in notes:
             say(f"note: {note}")
-        yield msgspec.structs.replace(copy, notes=(*copy.notes, *notes), jobs=jobs, workers=(*_workers[source], *readiness.notes))
+        workers = (*_workers[source], *readiness.notes)
+        yield msgspec.structs.replace(copy, notes=(*copy.notes, *notes), jobs=jobs, workers=workers, stalled=readiness.stalled)
 
 
 def remember_workers(source: CopySource) -> None:
@@ -202,6 +203,7 @@ def _prepare_copy(engine: Engine, forms: Sequence[Blueprint], folder: Path, requ
         shorten_anonymous_volumes(blueprint.model)
     file = folder / "compose.json"
     file.write_text(json.dumps(blueprint.model, indent=2, ensure_ascii=False), encoding="utf-8")
+    services = blueprint.model["services"]
     return Copy(
         blueprint.id,
         blueprint.project,
@@ -212,7 +214,9 @@ def _prepare_copy(engine: Engine, forms: Sequence[Blueprint], folder: Path, requ
         original_ports=blueprint.original_ports,
         advertised=blueprint.advertised,
         absent_stores=blueprint.absent_stores,
-        data_services=tuple(blueprint.data_services),
+        data_services=tuple(name for name in blueprint.data_services if name in services and count_replicas(services[name])),
+        folder_owners=tuple(blueprint.folder_owners),
+        dependencies={name: tuple(service.get("depends_on", ())) for name, service in services.items()},
     )
 
 

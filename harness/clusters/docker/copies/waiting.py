@@ -4,7 +4,8 @@
     its entry point prepares a database not ready: the server that answers now is a temporary one
     it has a health check               ready once that passes
     it listens on a port, or only idles ready
-    otherwise                           a server that is starting, a one-shot service or a worker; it gets a limited time
+    otherwise                           a server that is starting, a one-shot service or a worker; it gets a limited time,
+                                        which ends early if it has stalled (see stalls.py)
 
 `docker compose up --wait` cannot do this: it fails when a one-shot service ends, and Compose 1 does not have it.
 """
@@ -22,6 +23,7 @@ from docker.errors import NotFound
 from splitbrain.harness.clusters.docker.attach import ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.copies.disks import is_placeholder
 from splitbrain.harness.clusters.docker.copies.evidence import quote_logs
+from splitbrain.harness.clusters.docker.copies.stalls import StallWatch
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import list_processes, read_listening_ports
 from splitbrain.harness.core.errors import SetupError
@@ -50,7 +52,7 @@ JMX_OPTION, JMX_PORT = "-Dcom.sun.management.jmxremote", re.compile(r"jmxremote(
 FIRST_RANDOM_PORT = 32768  # Linux's default
 LONGER_TIMEOUT = "-o ready_timeout=SECONDS waits longer"
 LONGER_START_PERIOD = "if it is only slow, give its health check a longer `start_period`, since Compose does not wait for it otherwise"
-RESTARTING = "is restarting"
+RESTARTING, SILENT = "is restarting", "has neither finished nor opened a port"
 Inspection = Mapping[str, Any]
 
 
@@ -73,7 +75,7 @@ class ReadinessWait:
     """The wait for one project. `limit_s` is the user's time limit, if any. `notes` has what was not waited for to its end.
 
     `workers` are the services that `list_workers` has returned for an earlier copy. No hint suggests leaving out one of the
-    `data_services`. `is_ignored` selects containers by their ids.
+    `data_services`. `is_ignored` selects containers by their ids. `stalled` has what the logs of each service that has stalled say.
     """
 
     def __init__(
@@ -94,6 +96,7 @@ class ReadinessWait:
         self._restarts_when_alone: dict[str, int] = {}
         self._announced: set[str] = set()
         self.notes: dict[str, str] = {}  # by service
+        self.stalled: dict[str, str] = {}
 
     def wait(self, is_starting: Callable[[], bool] = lambda: False, needs_health: bool = True) -> None:
         """Return once all containers are ready and no more are being started. Raise SetupError if one fails, or the time is up.
@@ -103,6 +106,8 @@ class ReadinessWait:
         deadline = Deadline(self._limit_s or READY_TIMEOUT_S, fixed=bool(self._limit_s))
         report_at = time.monotonic() + FIRST_PROGRESS_S
         self._unhealthy_since.clear()
+        self.stalled.clear()
+        stalls = StallWatch(self._engine)
         while True:
             may_grow = is_starting()  # asked first, or the last container could be missed
             self.notes.clear()
@@ -110,12 +115,24 @@ class ReadinessWait:
             waiting = [(container, why) for container, why in reasons if why]
             if not waiting and not may_grow:
                 return
-            self._check_restarts([container for container, _ in waiting])
+            awaited = [container for container, _ in waiting]
+            if may_grow or self._limit_s or any(why != SILENT for _, why in waiting):
+                stalls.note_progress()
+            elif stalls.have_stalled(awaited):
+                self._note_stalls(awaited)
+                return
+            self._check_restarts(awaited)
             if not deadline.left():
                 self._give_up(waiting, deadline.limit_s)
             if time.monotonic() >= report_at:
                 self._announce(waiting, deadline.limit_s)
             time.sleep(POLL_INTERVAL_S)
+
+    def _note_stalls(self, containers: list[Inspection]) -> None:
+        for container in containers:
+            failed = self.describe_failure(container, "has opened no port, and repeats an error")
+            self.stalled[failed.service] = failed.says
+            self.notes[failed.service] = f"{failed.service} {failed.says}; {LONGER_TIMEOUT}"
 
     def _announce(self, waiting: list[tuple[Inspection, str]], limit_s: float) -> None:
         """Say what is awaited, as far as that is news."""
@@ -228,12 +245,12 @@ class ReadinessWait:
         is_worker = is_worker or _get_service(container) in self._workers
         patience_s = scale_limit(GRACE_S) if is_worker else self._limit_s or JOB_PATIENCE_S
         if self._measure_age(container) < patience_s:
-            return "has neither finished nor opened a port"
+            return SILENT
         if not is_worker:
             service = _get_service(container)
             self.notes[service] = (
-                f"{service} neither finished nor opened a port within {patience_s:g} s, so it counts as a worker; "
-                "give it a health check to save this wait, or -o ready_timeout=SECONDS to wait for its end"
+                f"{service} neither finished nor opened a port within {patience_s:g} s; "
+                "if it is a worker, a health check saves this wait, and otherwise -o ready_timeout=SECONDS waits longer"
             )
         return ""
 

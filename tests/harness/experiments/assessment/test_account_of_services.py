@@ -106,7 +106,7 @@ def test_two_caches_do_not_excuse_each_other(other_setting, is_cache):
         (["beam.smp", "-progname", "couchdb"], {}),
         (["java", "org.neo4j.server.CommunityEntryPoint"], {}),
         (["ledgerd"], {"mounts": {"/var/lib/ledger": "shop_ledger"}}),
-        (["indexer"], {"mounts": {"/index": "shop_index"}, "data_folders": ("/index",), "ports": ()}),
+        (["indexer"], {"mounts": {"/index": "shop_index"}, "open_data_files": ("/index/1.seg",), "ports": ()}),
     ],
 )
 def test_a_store_without_a_target_is_named(project, add_redis, argv, facts, has_second_system):
@@ -114,10 +114,16 @@ def test_a_store_without_a_target_is_named(project, add_redis, argv, facts, has_
         add_redis()
     add_service(project, "metrics", *argv, **facts)
     add_service(project, "web", "gunicorn", mounts={"/app": "/shop"})
-    assert main(["run", *COPY, *ONE_ROW]) == 0
+    assert main(["run", *COPY, *ONE_ROW]) == 2
     assert read_untested() == {"metrics": True}
     assert "metrics" in read_headline()
     assert "any-system.md" in Path("store/latest/report.md").read_text()
+
+
+def test_the_files_of_a_worker_are_named_but_are_no_store(project):
+    add_service(project, "pages", "indexer", mounts={"/index": "shop_index"}, data_folders=("/index",), ports=())
+    assert main(["run", *COPY, *ONE_ROW]) == 0
+    assert "pages" in read_headline()
 
 
 def test_a_known_store_that_is_not_selected_is_named(add_redis):

@@ -62,7 +62,7 @@ def with_cache(project, monkeypatch):
     [
         (COPY, [*ROWS, "default"]),
         (RUNNING, [*ROWS[:-2], "default"]),
-        ([*RUNNING, "--nemesis", "assess,primary-freeze,power-cut"], ["primary-freeze"]),
+        ([*RUNNING, "--nemesis", "assess,primary-freeze"], ["primary-freeze"]),
         ([*COPY, "--nemesis", "power-cut,primary-kill"], ["primary-kill", "power-cut"]),
         ([*COPY, "--nemesis", "assess,default,power-cut"], ["power-cut", "default"]),
         ([*COPY, "--nemesis", "assess,-replica-restart"], ROWS[1:]),
@@ -267,18 +267,18 @@ def test_a_run_without_a_verdict(project, failure, code, played):
     assert (main(["run", *COPY]), list_played(project)) == (code, played)
 
 
-@pytest.mark.parametrize(("words", "code"), [([], 0), (["--require-faults"], 2)])
-def test_a_fault_that_the_engine_lacks_gives_no_row(project, words, code):
-    lacking = {"faults": {"power": {"possible": False, "why": "no loop device"}}}
+@pytest.mark.parametrize(("words", "is_lacking", "code"), [([], False, 0), (["--require-faults"], False, 2), ([], True, 2)])
+def test_a_fault_that_proves_impossible_gives_no_row(project, words, is_lacking, code):
+    lacking = {"faults": {"power": {"possible": False, "lacking": is_lacking, "why": "no loop device"}}}
     project.outcomes = {"power-cut": {"valid": "unknown", "coverage": lacking}}
     assert main(["run", *COPY, *ALONE, *words]) == code
     assert read_omissions() == {"power-cut": "no loop device"}
 
 
-@pytest.mark.parametrize(("words", "code"), [([], 0), (["--require-faults"], 2)])
-def test_a_copy_without_disks_spends_no_run_on_a_power_cut(project, words, code):
+@pytest.mark.parametrize("words", [[], ["--require-faults"]])
+def test_a_copy_without_disks_spends_no_run_on_a_power_cut(project, words):
     project.disks = {"works": False, "why": "no loop device", "mend": "load the module"}
-    assert main(["run", *COPY, *ALONE, *words]) == code
+    assert main(["run", *COPY, *ALONE, *words]) == 2
     assert (list_played(project), read_omissions()) == (ROWS[:-1], {"power-cut": "no loop device; load the module"})
 
 
@@ -443,17 +443,17 @@ def test_a_server_that_answers_late_is_not_taken_for_three(project, monkeypatch)
     assert (list_played(project), read_results()["assessed"]["services"][0]["nodes"]) == (SINGLE_SERVER_ROWS, 1)
 
 
-@pytest.mark.parametrize(("program", "code"), [("gunicorn", 1), ("clickhouse-server", 0)])
+@pytest.mark.parametrize(("program", "code"), [("gunicorn", 1), ("clickhouse-server", 2)])
 def test_only_a_database_makes_its_neighbour_a_cache(project, with_cache, monkeypatch, program, code):
     del project.seen["n2"], project.seen["n3"], project.nodes[1:3]
-    project.seen["n1"] = Container(name="shop_n1", service="other", processes=((program,),), ports=(3000,))
+    project.seen["n1"] = Container(name="shop_n1", service="other", processes=((program,),), ports=(3000,), data_folders=("/data",))
     monkeypatch.setattr("splitbrain.harness.run.preparation.unknown_services._writes_to_own_volume", lambda *_: True)
     assert main(["run", *COPY]) == code
 
 
 @pytest.mark.parametrize(
     ("words", "faults"),
-    [(COPY, ["stop", "kill", "clients", "power"]), ([*COPY, *ALONE], ["stop", "kill", "clients", "power"]), (RUNNING, [])],
+    [([], ["stop", "kill", "clients", "power"]), (ALONE, ["stop", "kill", "clients", "power"]), (["--nemesis", "none"], [])],
 )
 def test_a_client_program_gets_rows_on_the_nodes_with_its_port(project, monkeypatch, words, faults):
     for node in NODES[1:]:
@@ -462,7 +462,7 @@ def test_a_client_program_gets_rows_on_the_nodes_with_its_port(project, monkeypa
     monkeypatch.setattr(Program, "client_class", lambda self: client)
     monkeypatch.setattr(facts, "survey_database", lambda plan: None)
     Path("client").touch(0o755)
-    assert main(["run", "--client", "client", "-o", "port=2379", "--workload", "set", *words]) == 0
+    assert main(["run", "--client", "client", "-o", "port=2379", "--workload", "set", *COPY, *words]) == 0
     assert [fault for setup in project.setups if setup.plan.failure for fault in setup.design_failure().faults] == faults
 
 

@@ -6,7 +6,7 @@ import pytest
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker.attach import SERVICE
-from splitbrain.harness.clusters.docker.copies import waiting
+from splitbrain.harness.clusters.docker.copies import stalls, waiting
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.util import deadlines
 
@@ -21,6 +21,7 @@ class State(NamedTuple):
     restarts: int = 0
     network: str = "default"
     processes: tuple[str, ...] = ("server",)
+    logs: str = ""  # once a second
 
 
 SERVING, HEALTHY, DONE = State(listens=True), State(listens=True, health="healthy"), State("exited")
@@ -54,6 +55,10 @@ class World:
     def get_state(self, name):
         return self.services[name](self.now)
 
+    def logs(self, name, tail, **_):
+        lines = [f"{second} {text}" for second in range(int(self.now)) if (text := self.services[name](second).logs)]
+        return "\n".join(lines[-tail:]).encode()
+
     def containers(self, **_):
         return [{"Id": name, "State": self.get_state(name).status} for name in self.services]
 
@@ -79,6 +84,7 @@ def world(monkeypatch):
     world = World()
     monkeypatch.setenv(deadlines.SLOWDOWN_VARIABLE, "1")
     monkeypatch.setattr(waiting, "time", world)
+    monkeypatch.setattr(stalls, "time", world)
     monkeypatch.setattr(deadlines, "clock", world)
     world.is_real = lambda: True
     monkeypatch.setattr(waiting, "read_listening_ports", lambda _, found: {"": (1,) if world.get_state(found[""]["Id"]).listens else ()})
@@ -217,3 +223,25 @@ def test_the_services_that_have_ended_are_jobs(world):
 def test_a_server_that_fails_just_after_the_wait_is_no_job(world, status):
     world.services = {"db": lambda _: State(status, code=1), "init": lambda _: State(status)}
     assert waiting.ReadinessWait(world, "sb-abcdef", print).list_jobs() == ("init",)
+
+
+LOOPING = State(logs="pg_basebackup: error: directory exists but is not empty")
+
+
+@pytest.mark.parametrize(
+    ("standby", "primary_at", "ready_at", "has_stalled"),
+    [
+        (lambda _: LOOPING._replace(restarts=1), 0, 19, True),
+        (lambda _: LOOPING, 0, 44, True),
+        (lambda _: LOOPING._replace(restarts=1), 30, 44, True),
+        (change(LOOPING._replace(restarts=1), 35, SERVING), 30, 35, False),
+        (change(LOOPING, 10, State()), 0, 60, False),
+        (change(LOOPING, 10, State(logs="copying")), 0, 60, False),
+    ],
+    ids=["has died before", "never started", "late primary", "waits for its primary", "falls silent", "gets on"],
+)
+def test_a_repeated_error_ends_the_wait_once_all_else_is_ready(world, standby, primary_at, ready_at, has_stalled):
+    world.services = {"primary": change(State(), primary_at, SERVING), "standby": standby}
+    readiness = waiting.ReadinessWait(world, "sb-abcdef", world.said.append)
+    readiness.wait()
+    assert (world.now, "standby" in readiness.stalled) == (ready_at, has_stalled)

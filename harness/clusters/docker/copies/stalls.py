@@ -1,0 +1,53 @@
+"""Notices when the start of a copy has stalled: all that is still awaited keeps logging the same error, and nothing is left to mend it."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import time
+from collections import Counter
+from collections.abc import Sequence
+
+from splitbrain.harness.clusters.docker.container_settings import Inspection
+from splitbrain.harness.clusters.docker.copies.evidence import ERROR
+from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.watch import DOCKER_ERRORS
+
+STALL_S = 40.0  # a script may retry until another service has done its own set-up
+RESTARTED_STALL_S = 15.0  # if each has also exited before
+RECENT_LINES, MIN_REPEATS = 20, 5
+NUMBER = re.compile(r"\d+")  # times, pids and counts differ between the repeats
+
+
+class StallWatch:
+    """Follows one wait."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._moved_at = time.monotonic()
+        self._last_logs: list[str] = []
+
+    def note_progress(self) -> None:
+        """Begin anew, since something is awaited that may yet mend the others."""
+        self._moved_at = time.monotonic()
+
+    def have_stalled(self, awaited: Sequence[Inspection]) -> bool:
+        """Return whether these containers have all done nothing but repeat an error for long enough. Call it at each poll."""
+        logs = [self._read_log(container) for container in awaited]
+        has_logged_again, self._last_logs = logs != self._last_logs, logs  # one that has fallen silent has got past its error
+        if not all(map(repeats_error, logs)):
+            self.note_progress()
+        limit_s = RESTARTED_STALL_S if all(container["RestartCount"] for container in awaited) else STALL_S
+        return has_logged_again and time.monotonic() - self._moved_at >= limit_s
+
+    def _read_log(self, container: Inspection) -> str:
+        with contextlib.suppress(*DOCKER_ERRORS):
+            return str(self._engine.api.logs(container["Id"], tail=RECENT_LINES, timestamps=True).decode(errors="replace"))
+        return ""
+
+
+def repeats_error(log: str) -> bool:
+    """Return whether a log has one error several times, and ends with a line that it has had as often."""
+    lines = [NUMBER.sub("", line) for line in log.splitlines()]
+    repeated = [line for line, count in Counter(lines).items() if count >= MIN_REPEATS]
+    return any(map(ERROR.search, repeated)) and lines[-1] in repeated

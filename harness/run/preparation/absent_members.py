@@ -1,0 +1,70 @@
+"""Decides which of the members that a system lacks are gaps: those that the user has not left out, and that are no mere readers."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable
+
+from splitbrain.harness.clusters.connections import has_name
+from splitbrain.harness.clusters.services import get_service_name
+from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.protocols.copies import Copy
+from splitbrain.harness.run.preparation import late_members
+from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.untested import UntestedService
+
+
+def list_absent_members(plan: Plan, project: ProjectReport, systems: Iterable[SystemReport]) -> list[UntestedService]:
+    """Return each member that these systems lack once. `plan` has the user's selection, and the copy."""
+    reasons: dict[str, str] = {}
+    for system in systems:
+        for host in system.absent_members:
+            container = next((each for each in project.containers.values() if has_name(each, host)), None)
+            if container is None and not _may_be_left_out(plan, host):
+                reasons[host] = _describe_missing_host(host, system, project)
+            elif container is not None and _is_meant_as_member(container, system, project):
+                reasons[get_service_name(container)] = _describe_idle_container(container, system, plan.copy)
+    if plan.copy is not None and not plan.service:
+        ended = [name for name in plan.copy.jobs if name in plan.copy.folder_owners]
+        reasons |= dict.fromkeys(ended, "it has a server's data folder, but has exited with code 0")
+    hint = f"repair it, or leave it out: {format_selection_without(plan, project, reasons)}"
+    return [UntestedService(name, why, gap="member", way_out=hint) for name, why in reasons.items()]
+
+
+def format_selection_without(plan: Plan, project: ProjectReport, names: Iterable[str]) -> str:
+    """Return the option that selects all of the project's containers but those of these services."""
+    left_out = set(names)
+    others = [each for each in project.containers.values() if get_service_name(each) not in left_out]
+    if plan.containers:
+        return shlex.join(["--containers", ",".join(each.name for each in others)])
+    return shlex.join(["--service", ",".join(dict.fromkeys(map(get_service_name, others)))])
+
+
+def _may_be_left_out(plan: Plan, host: str) -> bool:
+    """A system may list a member by its address, so any that has no container may be one that the user's options leave out."""
+    if plan.service or plan.containers or plan.label:
+        return True
+    stores = plan.copy.absent_stores if plan.copy is not None else {}
+    return any(name in stores or name == host.partition(".")[0] for name in plan.without)
+
+
+def _is_meant_as_member(container: Container, system: SystemReport, project: ProjectReport) -> bool:
+    """A primary also lists the programs that only read its log, such as Debezium."""
+    nodes = [project.containers[row.node] for row in system.nodes if row.node in project.containers]
+    if container in nodes:
+        return False
+    is_alike = any(container.image == node.image or late_members.is_like(container, node) for node in nodes)
+    return is_alike or late_members.runs_starter(container) or late_members.will_start_server(container, [system.target])
+
+
+def _describe_missing_host(host: str, system: SystemReport, project: ProjectReport) -> str:
+    if state := project.beside.get(host):
+        return f"it is set up like a node of {system.system}, but is not running ({state})"
+    return f"{system.system} lists it as a member, but it is none of the project's running containers"
+
+
+def _describe_idle_container(container: Container, system: SystemReport, copy: Copy | None) -> str:
+    if copy is not None and (says := copy.stalled.get(container.service)):
+        return f"it never joined {system.system}: it {says}"
+    return f"it never joined {system.system}: its container runs, but has no server"
