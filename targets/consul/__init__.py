@@ -41,6 +41,13 @@ READ_MODES = ("consistent", "default", "stale")
 MODES_URL = "https://developer.hashicorp.com/consul/api-docs/v1.9.x/features/consistency"
 COST_NOTE = "A run reports that as invalid, to show what this option costs; -o reads=consistent prevents it."
 PROMISES = (
+    Promise(
+        ("register", "write-once", "visibility", "set", "set-object", "sequential", "causal", "causal-chain", "causal-reverse"),
+        "eventual-consistency",
+        MODES_URL,
+        'A Compose project gets the default mode, in which "the old leader may service stale values" just after an election.',
+        {"reads": ""},
+    ),
     Promise(OBJECTS, "linearizable", MODES_URL, f'In stale mode, "reads can be arbitrarily stale". {COST_NOTE}', {"reads": "stale"}, True),
     Promise(
         OBJECTS,
@@ -66,7 +73,10 @@ class Consul(Database):
     title: ClassVar[str] = "Consul's key-value store: registers, sets, locks with sessions; optional stale reads"
     options: ClassVar[Mapping[str, Option]] = {
         "reads": Option(
-            "consistent", "consistency mode of reads. default: a deposed leader may answer; stale: any server answers", READ_MODES
+            "consistent",
+            "consistency mode of reads. default: a deposed leader may answer; stale: any server answers. A Compose project gets default",
+            READ_MODES,
+            follows_project=True,
         ),
         "image": IMAGE_OPTION,
         "frequent_snapshots": build_snapshot_option("take a snapshot every 100 entries, and keep 100 for followers"),
@@ -94,6 +104,8 @@ class Consul(Database):
         super().__init__(options)
         if not re.fullmatch(r"[!-~]*", options.get("token", "")):  # the library's error would quote it
             raise UsageError("the token contains a space or a character that is not ASCII", way_out="give only the token's SecretID")
+        if options.get("reads") == "":  # only the checker of linearizability takes a compare-and-set
+            self.workload_options = {}  # type: ignore[misc]
 
     def recipe(self) -> Recipe:
         """Return the recipe for conda-forge's build, or for the chosen image."""

@@ -27,7 +27,7 @@ class ConsulClient:
     errors: ClassVar[ErrorTable] = ErrorTable((ConnectionRefusedError,))
 
     def __init__(self, access: Access) -> None:
-        self.access, self.folder, self.reads = access, get_run_folder(access), access.options["reads"]
+        self.access, self.folder, self.reads = access, get_run_folder(access), access.options["reads"] or "default"
         self.agent: Any = None
         self.session, self.renewed_at = "", 0.0
 
@@ -83,7 +83,8 @@ class ConsulClient:
     def holds(self, name: str, ext: Ext = None) -> bool:
         """Return whether Consul names this client's session as the lock's holder."""
         self._renew_session()
-        return bool(self._get(name, self.reads).get("Session") == self.session)
+        mode = self.access.options["reads"] or "consistent"  # that of the lock in Consul's own library
+        return bool(self._get(name, mode).get("Session") == self.session)
 
     def release(self, name: str, ext: Ext = None) -> None:
         """Release the lock. Raise Definite if this client no longer holds it."""

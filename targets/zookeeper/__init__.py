@@ -29,9 +29,9 @@ PROMISES = (
         ("register", "write-once", "visibility", "set", "set-object", "causal-reverse", "lock"),
         "sequential",
         GUARANTEES_URL,
-        "Reads are sequentially consistent and may be stale. A sync before a read does not guarantee fresh data, because it is not a "
-        "quorum operation.",
-        {"reads": "sync"},
+        "Reads are sequentially consistent and may be stale. A Compose project gets plain ones. A sync before a read does not guarantee "
+        "fresh data, because it is not a quorum operation.",
+        {"reads": ("sync", "")},
     ),
     Promise(
         OBJECTS,
@@ -60,8 +60,10 @@ class Zookeeper(Database):
     options: ClassVar[Mapping[str, Option]] = {
         "reads": Option(
             "quorum",
-            "how reads are made. quorum: after a write, so never stale; sync: after a sync, so rarely stale; plain: directly",
+            "how reads are made. quorum: after a write, so never stale; sync: after a sync, so rarely stale; plain: directly. "
+            "A Compose project gets plain",
             ("quorum", "sync", "plain"),
+            follows_project=True,
         ),
         "fsync": Option(True, "sync the transaction log; false sets forceSync=no, and a power cut may lose acknowledged writes"),
         "frequent_snapshots": build_snapshot_option("take a snapshot every 50 to 100 transactions"),

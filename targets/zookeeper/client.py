@@ -103,7 +103,7 @@ class ZookeeperClient(ZookeeperObjects):
                 await self.ask("set", self._root, b"")
             except Indefinite as error:  # the operation itself was not sent
                 raise Definite(f"not sent: {error}") from error
-        elif self.access.options["reads"] != "plain":
+        elif self.access.options["reads"] not in ("plain", ""):
             await self.ask("sync", self._root)
 
     async def read_versioned(self, key: str) -> tuple[Any, int]:

@@ -5,6 +5,7 @@ import json
 import re
 import secrets
 import socket
+from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
@@ -12,7 +13,7 @@ import pytest
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.target_loading import create_target_for_urls
-from splitbrain.targets.opensearch import Opensearch, topology
+from splitbrain.targets.opensearch import Opensearch, index_settings, topology
 from splitbrain.targets.opensearch.client import MAX_ATTEMPTS, MAX_WRITERS
 from tests.targets.loopback_nodes import scripted_server
 from tests.targets.tls_servers import NODE, get_refusal, make_site, make_target
@@ -183,3 +184,37 @@ async def test_the_verdict_hears_how_many_replicas_the_index_has(monkeypatch, no
     with scripted_server(OK, (200, json.dumps({"number_of_data_nodes": nodes})), OK, OK) as (port, _):
         await target.set_up(make_site(port))
     assert re.findall(r"number_of_replicas=\d", str(target.list_assumptions())) == assumed
+
+
+def describe_index(**settings):
+    return {"settings": {"index": settings}}
+
+
+ASYNC = {"translog": {"durability": "ASYNC"}}
+COMPOSED = {"name": "t", "index_template": {"index_patterns": ["logs-*"], "composed_of": ["fast"]}}
+
+
+@pytest.mark.parametrize(
+    ("answers", "options", "expected"),
+    [
+        ({}, {}, (1, "request")),
+        ({}, {"replicas": 2, "durability": "async"}, (2, "async")),
+        ({"/_cluster/settings": {"persistent": {index_settings.DEFAULT_REPLICAS: "0"}, "transient": {}}}, {}, (0, "request")),
+        ({"/*/_settings": {"a": describe_index(number_of_replicas="2"), ".b": describe_index(number_of_replicas="0")}}, {}, (2, "request")),
+        ({"/*/_settings": {"a": describe_index(number_of_replicas="2"), "b": describe_index(**ASYNC)}}, {}, (1, "async")),
+        ({"/_template": {"t": {"index_patterns": ["a*"], **describe_index(auto_expand_replicas="0-all")}}}, {}, (2, "request")),
+        ({"/_template": {"t": {"index_patterns": [".kibana*"], **describe_index(number_of_replicas="0")}}}, {}, (1, "request")),
+        ({"/_index_template": {"index_templates": [COMPOSED]}}, {}, (0, "async")),
+    ],
+)
+async def test_the_index_of_a_run_on_a_project_is_as_weak_as_the_projects_weakest(answers, options, expected):
+    component = {"name": "fast", "component_template": {"template": describe_index(number_of_replicas="0", **ASYNC)}}
+    usual = {
+        "/_cluster/health": {"number_of_data_nodes": 4},
+        "/_cluster/settings": {"persistent": {}, "transient": {}},
+        "/_index_template": {"index_templates": []},
+        "/_component_template": {"component_templates": [component]},
+    }
+    ask = AsyncMock(side_effect=lambda method, path, **_: (usual | answers).get(path, {}))
+    connection = SimpleNamespace(options={"replicas": "", "durability": ""} | options, ask=ask)
+    assert await index_settings.choose_settings(connection) == expected

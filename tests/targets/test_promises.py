@@ -38,7 +38,7 @@ def test_some_promise_applies_to_every_option_combination(name):
     cls = find("targets", name)
     deciding = sorted({option for promise in cls.promises for option in promise.when})
     used = []
-    for values in itertools.product(*(cls.options[option].choices for option in deciding)):
+    for values in itertools.product(*([*cls.options[name].choices, *[""] * cls.options[name].follows_project] for name in deciding)):
         target = cls(read_target_options(cls, dict(zip(deciding, values, strict=True))))
         assert target.promise(OBJECTS).source.startswith("https://")
         used += [target.promise(subject) for subject in (OBJECTS, TRANSACTIONS, *list_registered("workloads"))]
@@ -55,6 +55,11 @@ def test_some_promise_applies_to_every_option_combination(name):
         ("zookeeper", "mutex", {"reads": "sync"}, "linearizable"),
         ("zookeeper", "list-append", {"reads": "sync"}, "strict-serializable"),
         ("zookeeper", "register", {"reads": "plain"}, "linearizable"),  # a guarantee that the user switched off is still expected
+        ("zookeeper", "register", {"reads": ""}, "sequential"),  # as on a Compose project
+        ("zookeeper", "list-append", {"reads": ""}, "strict-serializable"),
+        ("consul", "register", {"reads": ""}, "eventual-consistency"),
+        ("consul", "lock", {"reads": ""}, "linearizable"),
+        ("opensearch", "register", {"reads": ""}, "eventual-consistency"),
         ("etcd", "register", {"reads": "serializable"}, "linearizable"),
         ("nats", "register", {"reads": "any"}, "linearizable"),
         ("redis", "list-append", {"reads": "own"}, "strict-serializable"),

@@ -62,4 +62,4 @@ def _as_tuple(wanted: Any) -> tuple[Any, ...]:
 
 
 def _format_value(value: Any) -> str:
-    return str(value).lower() if isinstance(value, bool) else str(value)
+    return str(value).lower() if isinstance(value, bool) else str(value) or '""'
