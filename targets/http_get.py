@@ -1,4 +1,4 @@
-"""Reads one JSON object from a server's HTTP monitoring port, without a login, proxies or redirects."""
+"""Exchanges JSON with a server's HTTP monitoring port, without a login, proxies or redirects."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TIMEOUT_S = 3.0
 async def get_json_object(address: tuple[str, int], path: str) -> dict[str, Any]:
     """Return the JSON object at this path. Raise Definite for any other answer, or none."""
     try:
-        found = await asyncio.to_thread(_get_json, address, path)
+        found = json.loads(await asyncio.to_thread(_request, address, "GET", path, None, TIMEOUT_S))
     except (OSError, http.client.HTTPException, ValueError) as error:
         raise Definite(f"GET {path} failed: {error}") from error
     if not isinstance(found, dict):
@@ -25,10 +25,18 @@ async def get_json_object(address: tuple[str, int], path: str) -> dict[str, Any]
     return found
 
 
-def _get_json(address: tuple[str, int], path: str) -> Any:
-    with contextlib.closing(http.client.HTTPConnection(*address, timeout=scale_limit(TIMEOUT_S))) as connection:
-        connection.request("GET", path)
+async def send_json(address: tuple[str, int], method: str, path: str, body: Any, timeout_s: float = TIMEOUT_S) -> None:
+    """Send a request that changes something. Raise Definite unless the server confirms it."""
+    try:
+        await asyncio.to_thread(_request, address, method, path, json.dumps(body), timeout_s)
+    except (OSError, http.client.HTTPException) as error:
+        raise Definite(f"{method} {path} failed: {error}") from error
+
+
+def _request(address: tuple[str, int], method: str, path: str, body: str | None, timeout_s: float) -> bytes:
+    with contextlib.closing(http.client.HTTPConnection(*address, timeout=scale_limit(timeout_s))) as connection:
+        connection.request(method, path, body)
         response = connection.getresponse()
         if response.status != http.client.OK:
-            raise Definite(f"GET {path} returned status {response.status}")
-        return json.loads(response.read())
+            raise Definite(f"{method} {path} returned status {response.status}")
+        return response.read()

@@ -24,7 +24,7 @@ from splitbrain.harness.core.protocols.target import Access, Leaders, Recipe, Si
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, answers_after_pause
-from splitbrain.targets.mariadb import detect, fixes, full_disk, preflight, start, tables, topology
+from splitbrain.targets.mariadb import detect, fixes, full_disk, original_settings, preflight, start, tables, topology
 from splitbrain.targets.mariadb.client import DEFAULT_GROUP_CONSISTENCY, DEFAULT_SYNC_WAIT, MariadbClient
 from splitbrain.targets.mariadb.connection import PORT, load_library
 from splitbrain.targets.mariadb.dialect import DIALECT
@@ -108,6 +108,8 @@ class Mariadb(SqlDatabase):
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_mariadb)
     read_volatile_settings = staticmethod(read_settings)
+    read_live_settings = staticmethod(original_settings.read_live_settings)
+    stored_settings = (original_settings.STORED_SETTINGS,)
     find_primaries = staticmethod(topology.find_primaries)
     read_server_risks = staticmethod(fixes.read_server_risks)
     read_client_risks = staticmethod(fixes.read_client_risks)

@@ -41,6 +41,7 @@ from splitbrain.targets.mongodb import (
     detect,
     fixes,
     full_disk,
+    original_settings,
     preflight,
     sharded_preflight,
     sharding,
@@ -106,6 +107,7 @@ class Mongodb(Database):
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_mongodb)
     read_volatile_settings = staticmethod(read_settings)
+    read_live_settings = staticmethod(original_settings.read_live_settings)
     find_primaries = staticmethod(topology.find_primaries)
     read_server_risks = staticmethod(fixes.read_server_risks)
     read_client_risks = staticmethod(fixes.read_client_risks)

@@ -3,7 +3,7 @@
 Runs       a node of all roles on each node, without the security plug-in; a silent node is removed after about 6 s
 Ready      a node knows the cluster manager and all other nodes, and the run's index has a primary shard
 Primary    the node with the primary shard of the run's index
-Options    reads, durability; version, image, heap_mb (for servers that the run starts); user, password and TLS
+Options    reads, replicas, durability; version, image, heap_mb (for servers that the run starts); user, password and TLS
 Promises   see PROMISES
 Log        stdout
 """
@@ -21,7 +21,7 @@ from splitbrain.harness.core.protocols.target import Access, Recipe, Site
 from splitbrain.harness.core.urls import Server, Url, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import IMAGE_OPTION, PASSWORD_OPTION, Database, choose_recipe, find_run_ids, serving_nodes
-from splitbrain.targets.opensearch import detect, fixes, limits, preflight, start, topology
+from splitbrain.targets.opensearch import detect, fixes, index_settings, limits, preflight, start, topology
 from splitbrain.targets.opensearch.client import OpensearchClient
 from splitbrain.targets.opensearch.connection import PORT, TRANSPORT_PORT, Denied, load_library
 from splitbrain.targets.tls import TLS_OPTIONS
@@ -35,6 +35,13 @@ PROMISES = (
         f"{DOCUMENTS_URL}/index/#data-replication-model",
         '"Acknowledged writes are durable across multiple nodes", and "all shard copies contain the same data (except for in-flight '
         'operations)". A search is not promised to be current.',
+    ),
+    Promise(
+        (OBJECTS, "sequential", "causal", "causal-chain"),
+        "eventual-consistency",
+        f"{DOCUMENTS_URL}/get-documents/#real-time-behavior",
+        "A Compose project gets plain gets, which any copy of the shard answers, even one that is cut off.",
+        {"reads": ""},
     ),
     Promise(
         OBJECTS,
@@ -73,10 +80,23 @@ class Opensearch(Database):
     options: ClassVar[Mapping[str, Option]] = {
         "reads": Option(
             "confirmed",
-            "how registers and counters are read. confirmed: by an update; realtime: by a get; refreshed: as a search would see them",
+            "how registers and counters are read. confirmed: by an update; realtime: by a get; refreshed: as a search would see them. "
+            "A Compose project gets a get",
             ("confirmed", "realtime", "refreshed"),
+            follows_project=True,
         ),
-        "durability": Option("request", "translog.durability of the run's index. async: sync every 5 s", ("request", "async")),
+        "replicas": Option(
+            topology.MAX_REPLICAS,
+            "number_of_replicas of the run's index, as far as there are nodes. A Compose project gets its indexes' lowest",
+            bounds=(0, topology.MAX_REPLICAS),
+            follows_project=True,
+        ),
+        "durability": Option(
+            "request",
+            "translog.durability of the run's index. async: sync every 5 s. A Compose project gets async if an index or a template has it",
+            ("request", "async"),
+            follows_project=True,
+        ),
         "version": Option(start.VERSIONS[-1], "OpenSearch version, from conda-forge", start.VERSIONS),
         "image": IMAGE_OPTION,
         "heap_mb": Option(512, "Java heap of each node that the run starts, in MB"),
@@ -93,7 +113,7 @@ class Opensearch(Database):
     failover_s: ClassVar[float] = start.CHECK_RETRIES * (start.CHECK_TIMEOUT_S + 1) + 1
     settle_s: float = 2.0
     _overrides: Sequence[str] = ()
-    _replicas = 0  # of the run's index, besides its primary shard
+    _assumed_replicas = 0  # of the run's index, unless they are the project's
 
     client_type = OpensearchClient
     fully_replicated = False
@@ -103,6 +123,7 @@ class Opensearch(Database):
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_opensearch)
     read_volatile_settings = staticmethod(preflight.read_transient_settings)
+    read_live_settings = staticmethod(index_settings.read_live_settings)
     find_primaries = staticmethod(topology.find_primaries)
     read_client_risks = staticmethod(fixes.read_client_risks)
 
@@ -110,6 +131,8 @@ class Opensearch(Database):
         super().__init__(options)
         if options.get("heap_mb", MIN_HEAP_MB) < MIN_HEAP_MB:
             raise UsageError(f"option heap_mb={options['heap_mb']} is too small for OpenSearch", way_out=f"use at least {MIN_HEAP_MB}")
+        if options.get("reads") == "":  # only the checker of linearizability takes a compare-and-set
+            self.workload_options = {}  # type: ignore[misc]
 
     @classmethod
     def read_url(cls, url: Url, options: Mapping[str, Any]) -> list[Server]:
@@ -149,9 +172,12 @@ class Opensearch(Database):
         node, index = serving_nodes(site)[0], topology.index_name(site.run_id)
         async with topology.connect(self.access(node, site, scale_limit(ADMIN_TIMEOUT_S))) as connection:
             await topology.check_may_delete(connection)
+            replicas, durability = await index_settings.choose_settings(connection)
             if node.instance is not None:
-                self._overrides = await limits.list_overrides(connection, index, await preflight.list_durabilities(connection))
-            self._replicas = await topology.create_index(connection, index)
+                self._overrides = await limits.list_overrides(connection, index, durability, await preflight.list_durabilities(connection))
+            await topology.create_index(connection, index, replicas, durability)
+        self._assumed_replicas = 0 if self.opt["replicas"] == "" else replicas
+        self.opt = {**self.opt, "replicas": replicas, "durability": durability}
 
     def list_overrides(self) -> Sequence[str]:
         """Return what `set_up` has found."""
@@ -160,9 +186,9 @@ class Opensearch(Database):
     def list_assumptions(self) -> Sequence[str]:
         """Return the replicas of the run's index, and how its clients read."""
         assumptions = []
-        if self._replicas:
-            default = "" if self._replicas == 1 else " (the default is 1)"
-            assumptions.append(f"indexes with number_of_replicas={self._replicas}{default}")
+        if self._assumed_replicas:
+            default = "" if self._assumed_replicas == 1 else " (the default is 1)"
+            assumptions.append(f"indexes with number_of_replicas={self._assumed_replicas}{default}")
         if self.planned_load.workload == "set":
             assumptions.append("a refresh before each search")
         elif self.opt["reads"] == "confirmed":
@@ -201,7 +227,7 @@ class Opensearch(Database):
         index = topology.index_name(prefix)
         return [
             f"DELETE /{topology.INDEX_PREFIX}check-RANDOM, which does not exist, to test the permission",
-            f"PUT /{index} (hidden, without pipelines, translog.durability={self.opt['durability']})",
+            f"PUT /{index} (hidden, without pipelines, translog.durability={self.opt['durability'] or 'as yours'})",
             f"POST /{index}/_doc/KEY, /{index}/_update/KEY and /{index}/_refresh",
             f"DELETE /{index}",
         ]

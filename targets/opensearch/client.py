@@ -112,7 +112,7 @@ class OpensearchClient:
     async def read(self, key: str, ext: Ext = None) -> Any:
         """Return a register's value, or None if it was never written."""
         reads = self.options["reads"]
-        return (await self._confirm(key) if reads == "confirmed" else await self._get(key, realtime=reads == "realtime")).value
+        return (await self._confirm(key) if reads == "confirmed" else await self._get(key, realtime=reads != "refreshed")).value
 
     async def write(self, key: str, value: Any, ext: Ext = None) -> None:
         """Write a register."""

@@ -59,15 +59,14 @@ async def _find_templates(connection: SearchConnection, index: str, hidden: bool
     return {name: [each] for name, each in (await connection.ask("GET", "/_template")).items() if matches(each)}
 
 
-async def list_overrides(connection: SearchConnection, index: str, durabilities: Collection[str]) -> list[str]:
-    """Return the run's index settings that differ from what templates would give an ordinary index, or from the owner's `durabilities`."""
+async def list_overrides(connection: SearchConnection, index: str, own: str, durabilities: Collection[str]) -> list[str]:
+    """Return the run's index settings that differ from a template's, or its `own` durability if the owner's `durabilities` do."""
     ordinary: dict[str, list[Mapping[str, Any]]] = {}
     skips_template = False
     with contextlib.suppress(Denied):
         ordinary = await _find_templates(connection, index, hidden=False)
         skips_template = bool(ordinary.keys() - (await _find_templates(connection, index)).keys())
     settings = [(part.get("settings") or {}).get("index", {}) for parts in ordinary.values() for part in parts]
-    own = connection.options["durability"]
     others = {*durabilities, *(each.get("translog", {}).get("durability", own).lower() for each in settings)} - {own}
     return [f"durability={own}"] * bool(others) + ["index.hidden=true"] * skips_template
 

@@ -21,10 +21,10 @@ from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.database import display_name, display_names, serving_nodes
 from splitbrain.targets.opensearch import limits, topology
 from splitbrain.targets.opensearch.connection import PORT, Denied, Rejected, SearchConnection
+from splitbrain.targets.opensearch.index_settings import NOT_USER_INDEXES, choose_settings
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer, login_hint, no_answer_hint
 
 QUERY_TIMEOUT_S = 5.0
-NOT_USER_INDEXES = (".", "security-auditlog-", "top_queries-", topology.INDEX_PREFIX)
 CHECK_SETTINGS = "cluster.fault_detection.follower_check"
 SECONDS_PER_UNIT = {"ms": 0.001, "s": 1, "m": 60}
 PERMISSIONS_HINT = "log in as a user with cluster_monitor, with indices_monitor on all indexes, and with indices_all on splitbrain-*"
@@ -119,6 +119,8 @@ async def _add_data_and_faults(survey: Survey, connection: SearchConnection, exp
         failover_s=_compute_failover_s(settings) if health["number_of_nodes"] > 1 else None,
         faults=DEFAULT_FAULTS,
     )
+    if health["number_of_data_nodes"] > 1 and not (await choose_settings(connection)).replicas:
+        survey = survey._replace(replicas=1, fails_over=False)
     survey = await limits.add_templates(survey, connection, topology.index_name(connection.access.site.run_id or "0a1b2c"))
     return survey if survey.unsafe else await limits.add_capacity(survey, connection, health, settings)
 

@@ -66,12 +66,11 @@ async def check_may_delete(connection: SearchConnection) -> None:
         raise SetupError(f"this user may not delete a run's index: {error}", "nothing was written", hint) from error
 
 
-async def create_index(connection: SearchConnection, index: str) -> int:
-    """Create the index, with a copy on up to three nodes, and return its replicas. Raise SetupError if the cluster refuses that."""
-    replicas: int = max(0, min(MAX_REPLICAS, (await read_health(connection))["number_of_data_nodes"] - 1))
+async def create_index(connection: SearchConnection, index: str, replicas: int, durability: str) -> None:
+    """Create the index. Raise SetupError if the cluster refuses that."""
     settings = {"number_of_shards": 1, "number_of_replicas": replicas, "max_result_window": MAX_SET_SIZE}
     body = {
-        "settings": {**settings, **ISOLATING_SETTINGS, "translog.durability": connection.options["durability"]},
+        "settings": {**settings, **ISOLATING_SETTINGS, "translog.durability": durability},
         "mappings": {"dynamic": False, "properties": {"set": {"type": "keyword"}}},
     }
     try:
@@ -89,7 +88,6 @@ async def create_index(connection: SearchConnection, index: str) -> int:
         raise SetupError(message, "the empty index was removed", f"keep the template from matching {INDEX_PREFIX}*")
     if not any(copy["primary"] and copy["state"] == "STARTED" for copy in await list_copies(connection, index)):
         raise Indefinite(f"the primary shard of {index} has not started; GET /_cluster/allocation/explain says why")
-    return replicas
 
 
 async def delete_index(connection: SearchConnection, index: str) -> int:

@@ -33,7 +33,7 @@ from splitbrain.targets.database import (
     build_snapshot_option,
     serving_nodes,
 )
-from splitbrain.targets.postgres import detect, fixes, full_disk, preflight, start, tables, topology
+from splitbrain.targets.postgres import detect, fixes, full_disk, original_settings, preflight, start, tables, topology
 from splitbrain.targets.postgres.client import NEXT_ID_SQL, PostgresClient
 from splitbrain.targets.postgres.connection import PORT, load_library
 from splitbrain.targets.postgres.dialect import DIALECT, FIRST_VERSIONS
@@ -100,6 +100,8 @@ class Postgres(SqlDatabase):
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_postgres)
     read_volatile_settings = staticmethod(read_settings)
+    read_live_settings = staticmethod(original_settings.read_live_settings)
+    stored_settings = original_settings.STORED_SETTINGS
     find_primaries = staticmethod(topology.find_primaries)
     recycle_log = staticmethod(recycle_wal)
     read_server_risks = staticmethod(fixes.read_server_risks)

@@ -35,7 +35,7 @@ from splitbrain.targets.database import (
     find_run_ids,
     serving_nodes,
 )
-from splitbrain.targets.redis import detect, fixes, full_disk, standing_risks, start, topology
+from splitbrain.targets.redis import detect, fixes, full_disk, original_settings, standing_risks, start, topology
 from splitbrain.targets.redis.backlog import overrun_backlog
 from splitbrain.targets.redis.client import SCAN_PAGE_SIZE, RedisClient
 from splitbrain.targets.redis.connection import DOCS_URL, RedisConnection, load_library
@@ -120,6 +120,8 @@ class Redis(Database):
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(inspect_redis)
     read_volatile_settings = staticmethod(read_settings)
+    read_live_settings = staticmethod(original_settings.read_live_settings)
+    stored_settings = (original_settings.STORED_SETTINGS,)
     find_primaries = staticmethod(topology.find_primaries)
     read_server_risks = staticmethod(fixes.read_server_risks)
     read_client_risks = staticmethod(fixes.read_client_risks)

@@ -17,7 +17,7 @@ IMPLIED_FLAG = " sanitize-payload"  # a user gains it by being written to a file
 async def read_settings(access: Access) -> dict[str, str]:
     """Return the settings of the node's server and Sentinel, apart from those that differ between equal projects."""
     sentinels = sentinel_nodes(access.site, access.options)
-    settings = await _read_sentinel(access) if access.node in sentinels else {}
+    settings = await read_sentinel(access) if access.node in sentinels else {}
     if access.node.instance is not None and not access.node.instance.serves:
         return settings
     reply = await ask(access, "CONFIG", "GET", "*")
@@ -27,7 +27,8 @@ async def read_settings(access: Access) -> dict[str, str]:
     return settings | config | await _read_users(access)
 
 
-async def _read_sentinel(access: Access) -> dict[str, str]:
+async def read_sentinel(access: Access) -> dict[str, str]:
+    """Return the settings that the node's Sentinel has for each primary."""
     replies = await ask(access, "SENTINEL", "MASTERS", sentinel=True)
     primaries = [dict(zip(reply[::2], reply[1::2], strict=True)) for reply in replies]
     return {f"{name} of {primary['name']}": str(primary.get(name)) for primary in primaries for name in SENTINEL_SETTINGS}

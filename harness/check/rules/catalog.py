@@ -13,6 +13,7 @@ from splitbrain.harness.check.rules.cut_short import doubt_early_end
 from splitbrain.harness.check.rules.discarded_data import doubt_after_change, doubt_after_discard, doubt_dropped_data
 from splitbrain.harness.check.rules.gaps import doubt_gaps
 from splitbrain.harness.check.rules.max_loss import apply_loss_limit
+from splitbrain.harness.check.rules.missing_settings import doubt_missing_settings
 from splitbrain.harness.check.rules.nothing_observed import doubt_without_observations
 from splitbrain.harness.check.rules.stray_load import doubt_stray_load
 from splitbrain.harness.check.rules.tracing_harm import doubt_harmful_tracing, doubt_lost_tracer
@@ -29,6 +30,7 @@ RULE_FAILED_HINT = "unless the run's files are damaged, this is a bug in Splitbr
 RULES: list[Rule] = [
     doubt_early_end,
     doubt_stray_load,
+    doubt_missing_settings,
     doubt_lost_tracer,
     doubt_harmful_tracing,
     doubt_dropped_data,

@@ -9,6 +9,7 @@ import msgspec
 
 from splitbrain.harness.core.fix_steps import Step
 
+MISSING_SETTINGS = "missing-settings"  # an event with the fields of `MissingSettings`
 UNTRACED = "system calls are traced only if Splitbrain's launcher starts the server, and your containers keep their entry points"
 
 NO_VOLUME = "no service has a writable volume of its own"  # why a copy has no disks
@@ -101,6 +102,29 @@ class PendingChange(msgspec.Struct, frozen=True):
     locked_file: str = ""
 
 
+class SettingsFolder(msgspec.Struct, frozen=True):
+    """A data folder with settings. Its `files` may have secrets, so it is never stored.
+
+    owner    the service of the original, or the container of the copy
+    path     where that sees it
+    problem  why it could not be read, as a clause
+    """
+
+    owner: str
+    path: str
+    files: dict[str, str] = {}
+    changed_at: float = 0.0
+    problem: str = ""
+
+
+class MissingSettings(msgspec.Struct, frozen=True):
+    """Settings that a service has in the original, but not in the copy. `says` is a clause, and `hint` is the step that settles it."""
+
+    service: str
+    says: str
+    hint: str
+
+
 class Copy(msgspec.Struct, frozen=True):
     """A copy that is running. It is never stored, so each replay starts another.
 
@@ -118,6 +142,8 @@ class Copy(msgspec.Struct, frozen=True):
     stalled   each of those that only repeats an error -> what it does, as the end of a sentence
     folder_owners  the services that alone mount the data folder of a well-known server, and so are no jobs even if they have ended
     dependencies  service -> those in its `depends_on`
+    original_projects  the name that its files give the original, and those under which that was started
+    original_folders   the original's data folders that start empty here, until the copy has got their settings
     """
 
     id: str
@@ -137,6 +163,9 @@ class Copy(msgspec.Struct, frozen=True):
     stalled: dict[str, str] = {}
     folder_owners: tuple[str, ...] = ()
     dependencies: dict[str, tuple[str, ...]] = {}
+    original_projects: tuple[str, ...] = ()
+    original_folders: tuple[SettingsFolder, ...] = ()
+    missing_settings: tuple[MissingSettings, ...] = ()
 
     @property
     def environment(self) -> dict[str, str]:

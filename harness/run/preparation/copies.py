@@ -6,6 +6,7 @@ import contextlib
 import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -79,18 +80,30 @@ def _attach_to_copy(plan: Plan, is_application: bool = False, reuse_images: bool
     from splitbrain.harness.clusters.docker.copies.user_commands import export_variables
     from splitbrain.harness.run.planning.disk_needs import build_disk_request
     from splitbrain.harness.run.preparation.startup import read_ready_timeout
+    from splitbrain.harness.run.preparation.stored_settings import list_kinds
 
     disks = DiskRequest() if is_application else build_disk_request(plan)  # an application's `target` is its scenario file
     commands = list_local_commands(plan.schedule)
     settings = CopySettings(commands, read_ready_timeout(plan), plan.keep, plan.offline, reuse_images, disks=disks, store=Path(plan.store))
+    settings = settings._replace(stored_settings=list_kinds())
     if not is_application and _loads_databases_directly(plan):
         settings = settings._replace(required=plan.service)
     host = load_cluster_class(plan.cluster).copy_host
     opening = open_copy(plan.copy_source, _say, settings) if host is None else host.open_copy(plan.copy_source)
     with opening as copy, export_variables(copy.environment):
-        attached = replace(plan, copy=copy)
+        attached = replace(plan, copy=_match_original(plan, copy))
         with contextlib.nullcontext() if is_application else _confine_clients(attached, copy):
             yield attached
+
+
+def _match_original(plan: Plan, copy: Copy) -> Copy:
+    """Give the copy the settings that the project's files do not show. Return it with those that it lacks in the services under test."""
+    from splitbrain.harness.run.preparation.live_settings import compare_live_settings
+    from splitbrain.harness.run.preparation.stored_settings import adopt_stored_settings
+
+    copy = compare_live_settings(plan, adopt_stored_settings(plan, copy, _say))
+    tested = [each for each in copy.missing_settings if any(fnmatchcase(each.service, pattern) for pattern in plan.service or ["*"])]
+    return replace(copy, missing_settings=tuple(tested))
 
 
 def _loads_databases_directly(plan: Plan) -> bool:

@@ -409,7 +409,7 @@ async def _inspect_system(
     report.hazards = assess_survey(cls, None)  # until the survey has succeeded
     deadline = Deadline(INSPECT_TIMEOUT_S)
     try:
-        target = environment.target if isinstance(environment, _ReadySystem) else _create_target(cls, system, options)
+        target = environment.target if isinstance(environment, _ReadySystem) else create_target(cls, system, options)
         report.workloads = [name for name in list_registered("workloads") if supports_workload(target.client_class(), name)]
         if isinstance(target, FileTarget):
             report.workloads = list(cls.workloads)  # it refuses all others
@@ -492,7 +492,8 @@ def _locate_data(report: SystemReport, seen: Mapping[str, Container]) -> list[Co
     return containers
 
 
-def _create_target(cls: type[Target], system: DetectedSystem, options: Mapping[str, Any]) -> Target:
+def create_target(cls: type[Target], system: DetectedSystem, options: Mapping[str, Any]) -> Target:
+    """Return the target for a detected system, with those of the user's options that it declares."""
     declared = get_declared_options(cls)
     if ALL_FOLLOWING in options:
         options = {**leave_open(declared), **options}

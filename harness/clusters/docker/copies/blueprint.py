@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.docker.engine import run_labels
-from splitbrain.harness.core.protocols.copies import AdvertisedAddress, PublishedPort
+from splitbrain.harness.core.protocols.copies import AdvertisedAddress, PublishedPort, SettingsFolder
 
 Model = dict[str, Any]  # a resolved Compose file in the long syntax; in a value, a literal $ is still written as $$
 
@@ -49,6 +49,7 @@ class Blueprint:
     absent_stores: dict[str, str] = field(default_factory=dict)
     original_tags: dict[str, list[str]] = field(default_factory=dict)
     gaps: list[str] = field(default_factory=list)
+    original_folders: list[SettingsFolder] = field(default_factory=list)
 
     @property
     def project(self) -> str:

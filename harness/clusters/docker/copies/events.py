@@ -7,17 +7,22 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.core.protocols.cluster import ClusterSpec
+from splitbrain.harness.core.protocols.copies import MISSING_SETTINGS
 
 CONFIG_FILES, WORKING_DIR = "com.docker.compose.project.config_files", "com.docker.compose.project.working_dir"
 ENV_FILES = "com.docker.compose.project.environment_file"
 
 
 def emit_origin(engine: Engine, spec: ClusterSpec, container: str) -> None:
-    """Emit the event `copy` or `compose-files`. `container` is one of the run's nodes."""
+    """Emit the event `compose-files`; or `copy`, and one for the settings that the copy lacks. `container` is one of the run's nodes."""
     if (copy := spec.attach.copy) is not None:
         spec.emit("copy", {"id": copy.id, "notes": list(copy.notes), "added_volumes": copy.disks.get("added", {})})
+        for missing in copy.missing_settings:
+            spec.emit(MISSING_SETTINGS, msgspec.to_builtins(missing))
     elif spec.attach.compose:
         spec.emit("compose-files", describe_origin(engine.api.inspect_container(container)["Config"].get("Labels") or {}))
 

@@ -39,6 +39,8 @@ from splitbrain.harness.clusters.docker.copies.program import Compose, quote_las
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
 from splitbrain.harness.clusters.docker.copies.resolver import name_resolver, start_resolver, use_resolver
 from splitbrain.harness.clusters.docker.copies.set_up_command import run_set_up
+from splitbrain.harness.clusters.docker.copies.settings_files import read_original_folders
+from splitbrain.harness.clusters.docker.copies.settings_writer import seed_named_files
 from splitbrain.harness.clusters.docker.copies.starting import start_services
 from splitbrain.harness.clusters.docker.copies.ulimits import lower_open_file_limits
 from splitbrain.harness.clusters.docker.copies.user_commands import Original, refuse_commands_on_original
@@ -51,6 +53,7 @@ from splitbrain.harness.clusters.docker.watch import DOCKER_ERRORS
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Completed, Say
 from splitbrain.harness.core.protocols.copies import Copy, CopyDiscarded, CopySource, DiskRequest
+from splitbrain.harness.core.protocols.original_settings import StoredSettings
 from splitbrain.harness.core.util.interrupts import defer_first_interrupt, interrupt_on_sigterm
 
 MAX_REMOVAL_ROUNDS = 3
@@ -67,6 +70,7 @@ class CopySettings(NamedTuple):
     required         patterns for the services that must not be left out, apart from the data services
     adapt            changes the resolved project, before it is made private
     workers          the services that are known to neither finish nor open a port
+    stored_settings  what to look for in the original's data folders
     """
 
     commands: Sequence[str] = ()
@@ -79,6 +83,7 @@ class CopySettings(NamedTuple):
     required: Sequence[str] = ALL_SERVICES
     adapt: Callable[[Model], None] = lambda model: None
     workers: Sequence[str] = ()
+    stored_settings: Sequence[StoredSettings] = ()
 
 
 DEFAULT_SETTINGS = CopySettings()
@@ -175,6 +180,10 @@ def _design_copy(compose: Compose, source: CopySource, settings: CopySettings, s
         others=found.others,
     )
     refuse_commands_on_original([source.set_up, *settings.commands], original)
+    if settings.stored_settings:
+        with contextlib.closing(Engine()) as engine, engine.translate_errors("reading the original's settings"):
+            ensure_images(engine, None, settings.offline, say)
+            blueprint.original_folders = read_original_folders(engine, model, blueprint, settings.stored_settings)
     return blueprint, change
 
 
@@ -217,6 +226,8 @@ def _prepare_copy(engine: Engine, forms: Sequence[Blueprint], folder: Path, requ
         data_services=tuple(name for name in blueprint.data_services if name in services and count_replicas(services[name])),
         folder_owners=tuple(blueprint.folder_owners),
         dependencies={name: tuple(service.get("depends_on", ())) for name, service in services.items()},
+        original_projects=blueprint.original_projects,
+        original_folders=tuple(blueprint.original_folders),
     )
 
 
@@ -236,6 +247,7 @@ def _start_copy(
     engine: Engine, compose: Compose, copy: Copy, readiness: ReadinessWait, set_up: str, limit_s: float | None, say: Say
 ) -> list[str]:
     """Start the containers, form the cluster, and wait until all is ready. Return notes for the user."""
+    seed_named_files(engine, compose, copy)
     _bring_up(functools.partial(start_services, engine, compose, copy, say), readiness, needs_health=not set_up)
     register_copy_secrets(engine, copy)
     if set_up:

@@ -20,12 +20,9 @@ from splitbrain.harness.core.protocols.copies import CopySource, PublishedPort
 
 ENVIRONMENT_FILES, NETWORK_KEY = "com.docker.compose.project.environment_file", "com.docker.compose.network"
 SHORT_ID_LENGTH = 12
-STORED_SETTINGS = {  # in a container's image or command -> what stores a setting with its data
-    r"\bpostgres(ql)?\b": "ALTER SYSTEM",
-    "patroni|spilo": "patronictl edit-config",
+UNSEEN_SETTINGS = {  # in a container's image or command -> what stores a setting in a form that no target reads
     "pg_auto": "pg_autoctl set",
     "stolon": "stolonctl update",
-    r"\bmysql\b": "SET PERSIST",
 }
 Listed = Mapping[str, Any]  # an entry of the Engine's list of containers, volumes or networks
 
@@ -156,7 +153,7 @@ def _describe_differences(replicas: Sequence[Listed], model: Model, source: Copy
             for name in _list_recorded_files(container, label):
                 if not _is_among(name, files):
                     yield f"the running project {project} was started with {name}, but the copy is not; add it with {option}"
-        for pattern, commands in STORED_SETTINGS.items():
+        for pattern, commands in UNSEEN_SETTINGS.items():
             if re.search(pattern, f"{container.get('Image', '')} {container.get('Command', '')}"):
                 yield f"the copy's volumes lack any setting made in the running project {project} by {commands}; repeat those with --set-up"
     counts = Counter((_get_label(each, PROJECT), _get_label(each, SERVICE)) for each in running)
