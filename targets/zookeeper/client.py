@@ -96,14 +96,15 @@ class ZookeeperClient(ZookeeperObjects):
         finally:
             self._process_state["zxid"] = max(connection.last_zxid, self._process_state["zxid"])
 
-    async def catch_up(self) -> None:
+    async def catch_up(self, on_project: str = "plain") -> None:
         """Bring the server up to date before a read: by a write to the run's root znode or by a sync, as the option `reads` says."""
-        if self.access.options["reads"] == "quorum" and self._root:
+        mode = self.access.options["reads"] or on_project
+        if mode == "quorum" and self._root:
             try:
                 await self.ask("set", self._root, b"")
             except Indefinite as error:  # the operation itself was not sent
                 raise Definite(f"not sent: {error}") from error
-        elif self.access.options["reads"] not in ("plain", ""):
+        elif mode != "plain":
             await self.ask("sync", self._root)
 
     async def read_versioned(self, key: str) -> tuple[Any, int]:

@@ -184,7 +184,7 @@ class ZookeeperObjects(abc.ABC):
         """Return whether our lock znode still exists, as far as this server knows."""
         if name not in self._held:
             return False
-        await self.catch_up()
+        await self.catch_up(on_project="quorum")  # an application learns of a lost lock from its session, and not by such a read
         return await self.ask("exists", self._held[name].path) is not None
 
     async def use(self, name: str, ext: Ext = None) -> int:
