@@ -61,8 +61,8 @@ class ZookeeperObjects(abc.ABC):
         """Execute requests atomically."""
 
     @abc.abstractmethod
-    async def catch_up(self) -> None:
-        """Wait until this server has caught up, as the option `reads` says."""
+    async def catch_up(self, on_project: str = "plain") -> None:
+        """Wait until this server has caught up, as the option `reads` says, or `on_project` if that follows the project."""
 
     @abc.abstractmethod
     async def read_versioned(self, key: str) -> tuple[Any, int]:
