@@ -66,6 +66,21 @@ def test_the_owners_index_replica_alias_and_writer_work_as_before(url, tmp_path)
         assert "durability=request" in assert_valid_run(tmp_path, "opensearch", url)
 
 
+def test_an_index_that_follows_the_project_is_no_safer_than_its_templates(url):
+    async def create():
+        target, site = attach("opensearch", url, replicas="", durability="")
+        unreplicated = (await target.survey(site)).replicas == 1
+        await target.set_up(site)
+        (index,) = call(url, "GET", "splitbrain-abc123/_settings").values()
+        await target.tidy(site, "abc123-")
+        return index["settings"]["index"]["number_of_replicas"], index["settings"]["index"]["translog"]["durability"], unreplicated
+
+    assert asyncio.run(create()) == ("1", "request", False)
+    template = {"settings": {"number_of_replicas": 0, "translog.durability": "async"}}
+    with creating(url, "_index_template/logs", {"index_patterns": ["logs-*"], "template": template}):
+        assert asyncio.run(create()) == ("0", "async", True)
+
+
 def test_a_templates_pipelines_do_not_see_the_runs_documents(url):
     async def add_and_read():
         target, site = attach("opensearch", url)
