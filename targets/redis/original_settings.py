@@ -18,6 +18,8 @@ OWN_SETTINGS = re.compile(
     r"requirepass|(master|primary)(auth|user)|user|aclfile|include|dir|tls-.*|(replica|slave)-announce-.*"
     r"|auth-(pass|user)|sentinel-(pass|user)|announce-.*|myid|known-.*|.*-epoch"
 )
+# What a failover or a Sentinel has written. A start script makes such a file anew, with the copy's own peers.
+LEARNT_STATE = re.compile(r"^\s*((replicaof|slaveof)\s+[\d.:]+\s|sentinel myid)", re.MULTILINE | re.IGNORECASE)
 GLOBAL_SENTINEL_SETTINGS = ("resolve-hostnames", "deny-scripts-reconfig")
 QUORUM_AT = 5  # in `sentinel monitor NAME HOST PORT QUORUM`
 DECISIVE = (
@@ -92,4 +94,4 @@ async def read_live_settings(access: Access) -> dict[str, LiveSetting]:
     return settings
 
 
-STORED_SETTINGS = StoredSettings(FILE_NAMES, (), read_files, write_files)
+STORED_SETTINGS = StoredSettings(FILE_NAMES, (), read_files, write_files, can_start_with=lambda text: not LEARNT_STATE.search(text))

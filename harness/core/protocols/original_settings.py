@@ -20,6 +20,7 @@ class StoredSettings(NamedTuple):
     write    given the copy's files, the original's and some names, returns the files with which the copy has those settings as the original
              does. The server is then restarted
     send     gives a running cluster those settings of the original, through one node, and returns once they are in effect
+    can_start_with  given the text of a marker that a service's command names, returns whether a copy can start with it unchanged
     """
 
     markers: tuple[str, ...]
@@ -27,6 +28,7 @@ class StoredSettings(NamedTuple):
     read: Callable[[Files], Mapping[str, str]]
     write: Callable[[Files, Files, Collection[str]], Files] | None = None
     send: Callable[[Access, Files, Collection[str]], Awaitable[None]] | None = None
+    can_start_with: Callable[[str], bool] = lambda _: False
 
     def is_in(self, files: Files) -> bool:
         """Return whether these are the files of such a folder."""

@@ -90,7 +90,7 @@ async def _read_settings(attach: Attach, options: Mapping[str, Any]) -> ByServic
         async with open_servers(attach, options, HasLiveSettings) as servers:
             for service, target, access in servers:
                 assert isinstance(target, HasLiveSettings)
-                with contextlib.suppress(*SERVER_ERRORS):
+                with contextlib.suppress(Exception):  # it is denied, or a look-alike of the product answers in another form
                     settings[service] = settings.get(service) or await target.read_live_settings(access)
     return settings
 

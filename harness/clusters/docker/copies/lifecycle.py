@@ -125,6 +125,7 @@ def open_copy(source: CopySource, say: Say, settings: CopySettings = DEFAULT_SET
         _workers[source].update(settings.workers)
         readiness = ReadinessWait(engine, copy.project, say, settings.ready_timeout_s, _workers[source], copy.data_services)
         with _name_gaps_on_failure(blueprint), engine.translate_errors("starting the copy"):
+            seed_named_files(engine, compose, copy, settings.stored_settings)
             notes = _start_copy(engine, compose, copy, readiness, source.set_up, settings.ready_timeout_s, say)
             jobs = readiness.list_jobs()
         _open_waits[source] = readiness
@@ -247,7 +248,6 @@ def _start_copy(
     engine: Engine, compose: Compose, copy: Copy, readiness: ReadinessWait, set_up: str, limit_s: float | None, say: Say
 ) -> list[str]:
     """Start the containers, form the cluster, and wait until all is ready. Return notes for the user."""
-    seed_named_files(engine, compose, copy)
     _bring_up(functools.partial(start_services, engine, compose, copy, say), readiness, needs_health=not set_up)
     register_copy_secrets(engine, copy)
     if set_up:

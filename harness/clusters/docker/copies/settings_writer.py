@@ -24,12 +24,13 @@ from splitbrain.harness.clusters.docker.images import helper_tag
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.copies import Copy
+from splitbrain.harness.core.protocols.original_settings import StoredSettings
 
 Texts = Mapping[str, str]  # path in a container -> text
 SERVER_GRACE_S, OTHER_GRACE_S = 30, 1
 
 
-def seed_named_files(engine: Engine, compose: Compose, copy: Copy) -> None:
+def seed_named_files(engine: Engine, compose: Compose, copy: Copy, kinds: Sequence[StoredSettings]) -> None:
     """Before its start, give each service the original's files that its command has as an argument, as in `redis-server /data/redis.conf`.
 
     They are not changed. A host that they name is the copy's own, or is out of its reach.
@@ -39,7 +40,7 @@ def seed_named_files(engine: Engine, compose: Compose, copy: Copy) -> None:
         arguments = _list_arguments(engine, json.loads(Path(copy.file).read_bytes())["services"][folder.owner])
         for name, text in folder.files.items():
             path = posixpath.join(folder.path, name)
-            if path in arguments:
+            if path in arguments and any(kind.is_in({name: text}) and kind.can_start_with(text) for kind in kinds):
                 seeds.setdefault(folder.owner, {})[path] = text
     if not seeds or compose.run([f"--file={copy.file}", "up", "--no-start"], copy.environment).code:  # the start reports a failure
         return
@@ -51,8 +52,6 @@ def _list_arguments(engine: Engine, service: Model) -> list[str]:
     image = engine.api.inspect_image(service["image"]).get("Config") or {}
     commands = [service.get("entrypoint") or (), service.get("command") or image.get("Cmd") or ()]
     words = [word for command in commands for word in (command.split() if isinstance(command, str) else command)]
-    if "-c" in words[:2]:  # a shell's script may create the file if it is missing, with the copy's own addresses
-        return []
     return [posixpath.normpath(posixpath.join(service.get("working_dir") or image.get("WorkingDir") or "/", word)) for word in words]
 
 

@@ -97,6 +97,11 @@ def test_redis_gets_a_rewritten_file_but_keeps_its_login_and_role():
     assert adopt(original, own) == {"redis.conf": "requirepass old\nappendonly no\nsave 60 1\nsave 5 9\n"}
 
 
+@pytest.mark.parametrize(("text", "is_seed"), [("replicaof main 6379\n", True), ("replicaof 172.18.0.2 6379\n", False), (SENTINEL, False)])
+def test_a_copy_starts_with_no_file_that_has_the_originals_addresses(text, is_seed):
+    assert any(kind.can_start_with(text) for kind in list_kinds()) is is_seed
+
+
 def test_a_sentinel_gets_its_settings_but_watches_the_copy():
     timing = "sentinel down-after-milliseconds main 900\n"
     original, own = SENTINEL.format(host="original", quorum=3) + timing, SENTINEL.format(host="copy", quorum=2)
