@@ -1,4 +1,4 @@
-"""The project's own lint rules: no import cycles, no probing for members, no edits of a given plan, and module docstrings.
+"""The project's own lint rules: no import cycles, no probing for members, no edits of a given plan or a verdict, and module docstrings.
 
 `./dev lint` calls this. It also points out long code. The layers of packages are checked by import-linter, from pyproject.toml.
 """
@@ -51,6 +51,9 @@ PLAN_EDITORS |= {"apply_options", "setattr", "force_setattr"}
 DEEP_PLAN_MAKERS = {"Plan", "read_plan", "deepcopy", "make_plan"}  # `replace` makes a plan that shares its lists and dicts
 IN_PLACE_METHODS = {"append", "clear", "extend", "insert", "pop", "popitem", "remove", "reverse", "setdefault", "sort", "update"}
 PLAN_NAME = re.compile(r"(^|[._])(plan|located)$")
+# A verdict is a decision's, a copy of another, or missing. Only a checker's own, which is called `verdict`, may be set freely.
+DECIDED = re.compile(r".*(\.valid|\['valid'\])|None")
+CHECKER_VERDICT_EDITOR = "harness/core/checker_rulings.py"
 
 
 def find_problems(path: Path) -> list[str]:
@@ -75,11 +78,33 @@ def find_problems(path: Path) -> list[str]:
             found.append(f"{where}:{number}: declare {probe[1]} in its protocol, with a default (harness/core/protocols/optional.py)")
     if where.parts[0] in PACKAGES and "plan" in text.lower():
         found += find_plan_edits(where, nodes)
+    if where.parts[0] == "harness" and re.search(r"\bvalid\b|Results\(", text) and str(where) != CHECKER_VERDICT_EDITOR:
+        found += find_verdict_edits(where, nodes)
     if where.parts[0] == "nemeses" and re.search(LABELS["fault"][0], text):
         missing = [label for label in LABELS["fault"][1] if f"\n{label} " not in opening]
         if missing:
             found.append(f"{where}: its opening lacks {', '.join(missing)}")
     return found
+
+
+def find_verdict_edits(where: Path, nodes: list[ast.stmt]) -> list[str]:
+    """Return each place at which a function sets a verdict that no decision has given."""
+    values = [value for outer in nodes for node in ast.walk(outer) for value in _list_assigned_verdicts(node)]
+    lines = {value.lineno for value in values if isinstance(value, ast.IfExp | ast.BoolOp) or not DECIDED.fullmatch(ast.unparse(value))}
+    return [
+        f"{where}:{line}: do not set a verdict; return a ruling, and let `decide` give it (harness/core/rulings.py)"
+        for line in sorted(lines)
+    ]
+
+
+def _list_assigned_verdicts(node: ast.AST) -> list[ast.expr]:
+    """Return the values that a node gives to a field `valid`."""
+    if isinstance(node, ast.Call) and _name_function(node) in ("Results", "replace"):
+        positional = node.args[2:3] if _name_function(node) == "Results" else []
+        is_of_checker = bool(node.args) and ast.unparse(node.args[0]) == "verdict"
+        return [] if is_of_checker else [*positional, *(keyword.value for keyword in node.keywords if keyword.arg == "valid")]
+    fields = [(target, value) for target, value in _pair_targets(node) if isinstance(target, ast.Attribute)]
+    return [value for target, value in fields if target.attr == "valid" and ast.unparse(target.value) != "verdict"]
 
 
 def find_plan_edits(where: Path, nodes: list[ast.stmt]) -> list[str]:
@@ -135,13 +160,17 @@ def _find_edited(node: ast.AST) -> tuple[str, bool]:
 
 def _list_bindings(node: ast.AST) -> list[tuple[str, ast.expr]]:
     """Return the variables that an assignment binds, each with its value."""
+    return [(name.id, value) for name, value in _pair_targets(node) if isinstance(name, ast.Name)]
+
+
+def _pair_targets(node: ast.AST) -> list[tuple[ast.expr, ast.expr]]:
+    """Return the targets of an assignment, each with its value."""
     if not isinstance(node, ast.Assign):
         return []
     target, value = node.targets[0], node.value
-    pairs = (
-        zip(target.elts, value.elts, strict=False) if isinstance(target, ast.Tuple) and isinstance(value, ast.Tuple) else [(target, value)]
-    )
-    return [(name.id, each) for name, each in pairs if isinstance(name, ast.Name)]
+    if isinstance(target, ast.Tuple) and isinstance(value, ast.Tuple):
+        return list(zip(target.elts, value.elts, strict=False))
+    return [(target, value)]
 
 
 def _name_function(node: ast.expr) -> str:

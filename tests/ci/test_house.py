@@ -1,4 +1,4 @@
-"""Tests the lint rule against import cycles (.ci/house.py), on small trees."""
+"""Tests the lint rules against import cycles and edits of a verdict (.ci/house.py), on small trees."""
 
 from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
@@ -10,15 +10,15 @@ IMPORT = "from splitbrain.checkers.{} import name"
 
 @pytest.fixture
 def lint(tmp_path):
-    """Return a function that writes files into checkers/, and returns their problems."""
+    """Return a function that writes files into a package, and returns their problems."""
     spec = spec_from_file_location("house", Path(__file__).parents[2] / ".ci" / "house.py")
     house = module_from_spec(spec)
     spec.loader.exec_module(house)
     house.TOP = tmp_path
 
-    def find_problems(sources):
+    def find_problems(sources, package="checkers"):
         house._read.cache_clear()
-        paths = [tmp_path / "checkers" / name for name in sources]
+        paths = [tmp_path / package / name for name in sources]
         for path, source in zip(paths, sources.values(), strict=True):
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(f'"""A module."""\n{source}\n')
@@ -83,3 +83,21 @@ def test_a_plan_that_was_given_may_not_be_edited(lint, body):
 )
 def test_a_function_may_edit_a_plan_that_it_has_made(lint, body):
     assert lint({"a/low.py": f"def f(plan):\n    {body}"}) == []
+
+
+@pytest.mark.parametrize(
+    ("statement", "is_allowed"),
+    [
+        ("results.valid = True", False),
+        ("row.valid, row.reasons = 'unknown', []", False),
+        ("row.valid = True if is_accepted else results.valid", False),
+        ("return replace(results, valid='unknown')", False),
+        ("return Results(1, path, not violations)", False),
+        ("results.valid = decide(rulings).valid", True),
+        ("row.valid, row.counts = results.valid, {}", True),
+        ("return Results(1, path, None, error=error)", True),
+        ("verdict.valid = 'unknown'", True),
+    ],
+)
+def test_a_verdict_must_come_from_a_decision(lint, statement, is_allowed):
+    assert len(lint({"a.py": f"def f():\n    {statement}"}, "harness")) == (0 if is_allowed else 1)
