@@ -15,7 +15,6 @@ from splitbrain.harness.check.jobs.budget import Job, run_jobs
 from splitbrain.harness.check.jobs.case import AVAILABILITY
 from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.check.losses.erasing import WORKLOAD_HINT, CountsLosses, check_without_losses
-from splitbrain.harness.check.losses.loss_limits import LimitedLosses
 from splitbrain.harness.check.losses.loss_windows import has_loss_limit
 from splitbrain.harness.core.checker_rulings import list_rulings
 from splitbrain.harness.core.durations import parse_limit
@@ -55,6 +54,8 @@ def _rule_on_uncounted(name: str, verdict: Verdict, why: str, hint: str = "") ->
 
 def _rule_on_findings(evidence: Evidence, name: str) -> list[Ruling]:
     """Return what the limits make of the findings of the checker that counts the losses."""
+    from splitbrain.harness.check.losses.loss_limits import LimitedLosses  # slow to import, and most checks have no limit
+
     accounts = evidence.verdicts[name].at_end
     lost = sum(counts.on_no_node for counts in accounts)
     if lost != sum(loss.count for counts in accounts for loss in counts.lost):
