@@ -187,7 +187,7 @@ def test_check_of_a_sweep_withdraws_a_finding_whose_run_is_valid(capsys):
     history = CONFIRMING_RUN / "history.jsonl"
     history.write_text(re.sub(r'\{"damaged":.*?\}', "null", history.read_text()))
     code, out, _ = run_cli(capsys, "check", SWEEP.folder)
-    assert code == 2 and "are valid when checked again" in out and "not confirmed" in out
+    assert code == 2 and "is valid when checked again" in out and "not confirmed" in out
     assert run_cli(capsys, "show", SWEEP.folder)[0] == 1  # the stored verdict
 
 
