@@ -191,7 +191,7 @@ def _list_limits(results: Results, rows: Sequence[AssessedRow]) -> Iterator[Reas
 def _combine_parts(folder: Path, rows: Sequence[AssessedRow], parts: Mapping[str, Results]) -> Results:
     """Return results without a verdict of their own. The first row leads. Those of the parts are not changed."""
     if not rows:
-        return Results(SCHEMA_VERSION, str(folder), "unknown")
+        return Results(SCHEMA_VERSION, str(folder), None)
     played = [parts[row.part] for row in rows]
     results = replace(played[0], path=str(folder), anomalies=[], at_end=[], availability=[], unreached=[])
     results.parts = {row.part: parts[row.part] for row in rows}
