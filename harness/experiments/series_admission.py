@@ -10,6 +10,7 @@ from splitbrain.harness.clusters.admission import STARTUP_LIMIT_S
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.hazards import assess_survey
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.retries import compute_retry_wait_s
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.experiments.attached_series import AttachedSeries, ClusterState, refuse_parallel_runs
@@ -51,7 +52,7 @@ def open_attached_series(request: Request, jobs: int, scheduler: str, named: Col
     obtain_consent(decision)
     limit_s = read_ready_timeout(plan)
     if limit_s is None:
-        limit_s = scale_limit(STARTUP_LIMIT_S)
+        limit_s = max(scale_limit(STARTUP_LIMIT_S), compute_retry_wait_s(decision.system.retry_s if decision.system else 0.0))
     guard = AttachedSeries(inspect, state._replace(risk=decision.risk), named, request.confirmed, limit_s)
     guard.state = state  # a risk that has arisen since the question is not accepted
     return plan, guard

@@ -16,6 +16,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, Usa
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.retries import format_retry_hint
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import display_as_subject, display_name, display_names, serving_nodes
@@ -154,6 +155,7 @@ async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
         manager=manager,
         fails_over=is_group or bool(manager),
     )
+    survey = _note_retries(survey, server_states)
     if not is_by_url(options):
         accesses = [Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)) for node in nodes]
         absent = await layout.find_absent_members(accesses, primaries, is_group)
@@ -390,8 +392,22 @@ def _find_problem(nodes: Sequence[Node], states: Mapping[str, ServerState], prim
     if not primaries:
         return "no node is the primary"
     if not_replicating := [node for node in nodes if states[node.name].follows and not _is_replicating(states[node.name])]:
-        return f"{display_as_subject(not_replicating)} not replicating from the primary"
+        sources = (states[node.name].source or {} for node in not_replicating)
+        # The error of the SQL thread is left out, since it quotes a statement with the user's data.
+        errors = dict.fromkeys(str(source["Last_IO_Error"]) for source in sources if source.get("Last_IO_Error"))
+        return f"{display_as_subject(not_replicating)} not replicating from the primary" + (f": {'; '.join(errors)}" if errors else "")
     return ""
+
+
+def _note_retries(survey: Survey, servers: Sequence[ServerState]) -> Survey:
+    """Add the replicas' retry interval, and whether all that do not replicate are still connecting. A stopped thread does not retry."""
+    sources = [server.source for server in servers if server.source]
+    retry_s = max((float(source.get("Connect_Retry") or 0) for source in sources), default=0.0)
+    failing = [source for source in sources if not is_running(source)]
+    has_stopped = any("No" in (source.get("Slave_IO_Running"), source.get("Slave_SQL_Running")) for source in failing)
+    if not failing or has_stopped or all(server.follows for server in servers):
+        return survey._replace(retry_s=retry_s)
+    return survey._replace(retry_s=retry_s, is_retrying=True, way_out=format_retry_hint(retry_s, "the cause of that error"))
 
 
 def _describe_missing_members(states: Iterable[ServerState], local_count: int) -> str:

@@ -17,6 +17,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, Usa
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.retries import format_retry_hint
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import REQUEST_ERRORS, display_as_subject, display_name, display_names, serving_nodes
@@ -39,6 +40,7 @@ current_setting('full_page_writes') = 'on', current_setting('synchronous_commit'
 ({MAY_CREATE_SCHEMA} or {MAY_CREATE_TABLES}) and current_setting('default_transaction_read_only') = 'off'"""
 SYSTEM_SQL = "select system_identifier from pg_control_system()"
 RECEIVES_SQL = "select exists (select from pg_stat_wal_receiver where pid is not null)"
+RETRY_SQL = "select setting::float / 1000 from pg_settings where name = 'wal_retrieve_retry_interval'"
 # Without the role pg_read_all_settings, the data directory has no row.
 DATA_FOLDERS_SQL = """select setting || array(select pg_tablespace_location(oid) from pg_tablespace order by oid)
 from pg_settings where name = 'data_directory'"""
@@ -71,6 +73,7 @@ class ServerState(NamedTuple):
     may_write    the user may create the run's schema or tables
     system       the system identifier, which a primary shares with its standbys; None if the user may not read it
     receives     it has a WAL receiver; None if the user may not see that
+    retry_s      a standby's wal_retrieve_retry_interval
     """
 
     follows: bool
@@ -81,6 +84,7 @@ class ServerState(NamedTuple):
     may_write: bool
     system: int | None
     receives: bool | None
+    retry_s: float = 0.0
 
 
 async def inspect_postgres(site: Site, options: Mapping[str, Any]) -> Survey:
@@ -130,7 +134,10 @@ async def inspect_postgres(site: Site, options: Mapping[str, Any]) -> Survey:
         schedule="abandoned-primary" if tests_failover else "",
         manager=manager.title,
         coordination=Coordination(manager=manager.title, usual_manager="Patroni"),
+        retry_s=max(each.retry_s for each in answers),
     )
+    if len(primaries) == 1 and survey.retry_s and any(each.follows and each.receives is False for each in answers):
+        survey = survey._replace(is_retrying=True, way_out=format_retry_hint(survey.retry_s, "the error in its log"))
     if not is_by_url(options):
         absent = list_absent_members(manager.members, nodes) or await _find_absent_peers(nodes, primaries, site, options)
         survey = survey._replace(absent_members=absent, data_folders=await _read_data_folders(site, options))
@@ -213,10 +220,12 @@ async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) ->
     node_name = display_name(node)
     access = Access(node, site, options, scale_limit(QUERY_TIMEOUT_S))
     try:
-        state = ServerState._make([*(await ask(access, STATE_SQL))[0], None, False])
+        state = ServerState._make([*(await ask(access, STATE_SQL))[0], None, False, 0.0])
         if len(serving_nodes(site)) > 1:
             state = state._replace(system=await _ask_if_allowed(access, SYSTEM_SQL))
-        return state._replace(receives=await _ask_if_allowed(access, RECEIVES_SQL)) if state.follows else state
+        if not state.follows:
+            return state
+        return state._replace(receives=await _ask_if_allowed(access, RECEIVES_SQL), retry_s=await _ask_if_allowed(access, RETRY_SQL) or 0.0)
     except (Definite, Indefinite, OSError) as error:
         if refusal := explain_tls_error(node_name, error, Access(node, site, options, 0).connection_options):
             raise refusal from error

@@ -16,6 +16,8 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.target import Access, Site
 from splitbrain.harness.core.protocols.varied_sql import FIXED, SQL, SqlCatalog
+from splitbrain.harness.core.readiness import has_default_timeout
+from splitbrain.harness.core.retries import compute_retry_wait_s
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.targets.database import REQUEST_ERRORS, Database, display_name
 from splitbrain.targets.sql.balancing import happens_in_any_session, reads_on_replica, splits_transaction
@@ -59,7 +61,15 @@ class SqlDatabase(VariedSql, Database):
 
     async def survey(self, site: Site) -> Survey:
         """Inspect the servers. With reads=any, a client whose own node is the primary has two connections to it."""
-        return (await super().survey(site))._replace(connections_per_client=2 if self.opt["reads"] == "any" else 1)
+        survey = await super().survey(site)
+        self._allow_for_retries(survey.retry_s)
+        return survey._replace(connections_per_client=2 if self.opt["reads"] == "any" else 1)
+
+    def _allow_for_retries(self, retry_s: float) -> None:
+        """Let every wait for recovery outlast the replicas' pause between two attempts, unless the user has limited those waits."""
+        self.retry_s = retry_s
+        if has_default_timeout(self) and (wait_s := compute_retry_wait_s(retry_s)) > self.opt["ready_timeout"]:
+            self.opt = {**self.opt, "ready_timeout": self.opt["ready_timeout"] + wait_s}
 
     async def preflight(self, site: Site) -> Sequence[str]:
         """Check an attached system, and also warn about options that have no effect on it."""

@@ -34,6 +34,7 @@ from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.isolation import TABLE_CONNECTIONS
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
+from splitbrain.harness.core.retries import compute_retry_wait_s
 from splitbrain.harness.core.urls import Server
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import escape_line
@@ -135,7 +136,8 @@ async def _await_startup(target: Target) -> Survey:
     while True:
         try:
             survey = await inspect_servers(target, unreached)
-            if not STARTING.search(survey.trouble) or not wait.should_retry(survey.trouble, scale_limit(STARTUP_LIMIT_S)):
+            limit_s = scale_limit(STARTUP_LIMIT_S) if STARTING.search(survey.trouble) else 0.0
+            if not wait.should_retry(survey.trouble, compute_retry_wait_s(survey.retry_s) if survey.is_retrying else limit_s):
                 return survey
         except SplitbrainError as error:
             if isinstance(error, StartingError):

@@ -246,6 +246,8 @@ class Survey(NamedTuple):
     unsuitable  "kill" or "power" -> why the default must leave that fault out; it can still be named
     fails_over  False if nothing would replace a failed primary; the default then plays no episodes that wait for that
     may_be_starting  a cause in `unsafe` can end once the whole system has started, so containers that are new are waited for
+    retry_s     the longest time that one of its replicas waits between two attempts to reach the primary; 0 if unknown
+    is_retrying  the `trouble` is only that replicas have not reached the primary, so they get `retry_s` for their next attempt
     manager     the program that fails over, such as Patroni or Sentinel; "" if there is none, or the servers do that themselves
     absent_members  the hosts, by name or address, that the servers list as members but that are not among the nodes
     data_folders  node -> the folders in which its server says that it keeps data; a node that does not tell is left out
@@ -293,6 +295,8 @@ class Survey(NamedTuple):
     without_replica: tuple[str, ...] = ()
     data_paths: Mapping[str, Mapping[str, str]] = {}
     stored_hosts: tuple[str, ...] = ()
+    retry_s: float = 0.0
+    is_retrying: bool = False
 
 
 def parse_start_time(text: object) -> float:

@@ -222,6 +222,7 @@ class Target:
     failover_s  T: how long the system needs for an election, with its default settings; if left out, episodes measure it
     elections   False for a system without leaders: faults are then not expected to provoke a failover
     settle_s    the minimum time between the heal and the final reads
+    retry_s     the longest pause between a replica's attempts to reach its primary; it does not count as stuck before that has passed
     majority_outage_s  the longest outage that it promises while a majority of its nodes is unaffected; None if it promises none
     identical_replicas  True if it promises that its replicas end up identical, so that a lasting difference is an anomaly
     replicas_catch_up  True if each replica should get its primary's data, so that a row of an assessment fails if one is stuck
@@ -258,6 +259,7 @@ class Target:
     failover_s: ClassVar[float] = AssumedSeconds(1.0)
     elections: ClassVar[bool] = True
     settle_s: float = 0.0
+    retry_s: float = 0.0
     majority_outage_s: float | None = None
     identical_replicas: bool = False
     replicas_catch_up: ClassVar[bool] = False

@@ -13,6 +13,7 @@ from typing import Any
 from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
 from splitbrain.harness.core.protocols.cluster import Say
+from splitbrain.harness.core.retries import compute_retry_wait_s
 from splitbrain.harness.core.row_events import PRIMARIES_REMAIN_EVENT, REPLICAS_REMAIN_EVENT
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.workers.interpreter import SECOND
@@ -80,7 +81,7 @@ class RowEnd:
         accesses = [access(node.name) for node in cluster.nodes if node.name in followers]
         monitor = ConvergenceMonitor(target, accesses, self._prefix, self._events.now)
         monitor.nodes, monitor.waited_for = list(cluster.nodes), True
-        limit_s = max(RECONNECT_S, self._plan.final_wait)
+        limit_s = max(RECONNECT_S, compute_retry_wait_s(target.retry_s), self._plan.final_wait)
         if (comparison := await self._find_lasting_difference(monitor, healed_ns, limit_s)) is not None:
             # On a system with other data, a replica may work through a backlog for long before it gets to the run's writes.
             self._events.emit(REPLICAS_REMAIN_EVENT, {**comparison, "may_be_busy": self._plan.is_borrowed})

@@ -113,7 +113,7 @@ class RestartRounds:
 
     def _await(self, find_problem: Callable[[], str], needed: Collection[str], spared: Collection[str]) -> str:
         """Return "" once there is no problem. Give up early if a `needed` container is down for good, or a `spared` one has exited."""
-        deadline = Deadline(RECOVERY_LIMIT_S + (self._system.failover_s or 0.0))
+        deadline = Deadline(RECOVERY_LIMIT_S + (self._system.failover_s or 0.0) + self._system.retry_s)
         while True:
             if final := self._stand_in.find_exit(spared) or self._stand_in.find_down(needed):
                 return final

@@ -16,6 +16,7 @@ from splitbrain.harness.clusters.connections import has_name, names_host
 from splitbrain.harness.core.errors import StartingError
 from splitbrain.harness.core.protocols.containers import RECENT_START_S, Container
 from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.retries import compute_retry_wait_s
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.launchers import is_idle, name_program
@@ -41,6 +42,7 @@ def await_startup(plan: Plan, inspect: Callable[[], ProjectReport], needs_health
     """
     wait, began = StartupWait(read_ready_timeout(plan)), clock.time()
     forbidding: ProjectReport | None = None
+    retrying_since: dict[str, float] = {}
     while True:
         try:
             project = inspect()
@@ -52,7 +54,8 @@ def await_startup(plan: Plan, inspect: Callable[[], ProjectReport], needs_health
                 forbidding = project
             elif project.systems and all(system.answered for system in project.systems):
                 forbidding = None
-            signs = _list_late_members(plan, project, began) + _list_startups(project, began, needs_health, needs_system)
+            signs = _list_retries(project, retrying_since, began) if needs_health else []
+            signs += _list_late_members(plan, project, began) + _list_startups(project, began, needs_health, needs_system)
             signs = [(project.name_by_service(reason.removeprefix(BROKEN_PREFIX), plan), limit_s) for reason, limit_s in signs]
             if not any(wait.should_retry(*each) for each in signs):
                 return _note_absent_members(forbidding or project)
@@ -78,6 +81,16 @@ def _list_startups(project: ProjectReport, began: float, needs_health: bool, nee
             signs.append((system.wrong, system.started + scale_limit(UNHEALTHY_AGE_S) - began))
     if needs_system and not project.systems:
         signs += [(f"no server was detected in {each.name}", each.started + UNDETECTED_AGE_S - began) for each in project.unknown]
+    return signs
+
+
+def _list_retries(project: ProjectReport, retrying_since: dict[str, float], began: float) -> list[Sign]:
+    """Return a sign for each system with replicas that will try again. Their time counts from when the primary first answered too."""
+    signs = []
+    for system in project.systems:
+        if system.is_retrying:
+            since = retrying_since.setdefault(system.nodes[0].name, clock.time())
+            signs.append((system.wrong, since + compute_retry_wait_s(system.retry_s) - began))
     return signs
 
 

@@ -152,8 +152,8 @@ class SystemReport(msgspec.Struct):
     shared_data  its servers that keep their data in the same place as another
     decision    filled in by `look`
 
-    `reaches`, `hidden`, `risk`, `fails_over`, `may_be_starting`, `replicas`, `stored_hosts`, `free_connections` and
-    `connections_per_client` are those of the `Survey`.
+    `reaches`, `hidden`, `risk`, `fails_over`, `may_be_starting`, `replicas`, `stored_hosts`, `free_connections`,
+    `retry_s`, `is_retrying` and `connections_per_client` are those of the `Survey`.
     """
 
     target: str
@@ -195,6 +195,8 @@ class SystemReport(msgspec.Struct):
     evidence: list[str] = []
     fails_over: bool = True
     may_be_starting: bool = False
+    retry_s: float = 0.0
+    is_retrying: bool = False
     manager: str = ""
     absent_members: list[str] = []
     topology: Topology | None = None
@@ -529,6 +531,7 @@ def _apply_survey(report: SystemReport, survey: Survey) -> None:
     report.warnings, report.answered, report.unsafe = list(survey.warnings), True, bool(survey.unsafe)
     report.may_be_starting, report.cache = survey.may_be_starting, survey.cache
     report.replicas = survey.replicas
+    report.retry_s, report.is_retrying = survey.retry_s, survey.is_retrying and not survey.unsafe
     report.wrong = survey.unsafe or (survey.trouble and f"{BROKEN_PREFIX}{survey.trouble}")
     report.way_out = report.wrong and (survey.way_out or ("test a copy of it" if survey.unsafe else REPAIR_HINT))
 

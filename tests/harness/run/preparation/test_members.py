@@ -185,3 +185,26 @@ async def test_replicas_of_one_service_are_never_separate_systems():
         return SystemReport("redis", "Redis", [], answered=len(system.instances) == 1)
 
     assert len(await inspect_separately(detect_systems(containers)[0], containers, inspect)) == 1
+
+
+RETRYING = {"wrong": "b is not replicating", "retry_s": 60.0, "is_retrying": True}
+
+
+@pytest.mark.parametrize("primary_up_s", [0, 50])
+def test_a_replica_gets_its_retry_interval_from_when_its_primary_answers(wait, primary_up_s):
+    def inspect(age):
+        if age < primary_up_s:
+            return describe([A, B], wrong="a is starting up", answered=False)
+        return describe([A, B], **RETRYING) if age < primary_up_s + 60 else describe([A, B])
+
+    project, seconds = wait(inspect)
+    assert (project.systems[0].wrong, seconds) == ("", primary_up_s + 60)
+
+
+@pytest.mark.parametrize(
+    ("fields", "options", "waited_s"),
+    [({}, {}, 75), ({"retry_s": 86400.0}, {}, 300), ({}, {"ready_timeout": 135}, 135), ({"is_retrying": False}, {}, 30)],
+)
+def test_a_replica_that_never_connects_is_reported(wait, fields, options, waited_s):
+    project, seconds = wait(lambda _: describe([A, B], **RETRYING | fields), **options)
+    assert (project.systems[0].wrong, seconds) == (RETRYING["wrong"], waited_s)
