@@ -243,6 +243,9 @@ class Redis(Database):
         reply = await topology.ask(access, "ROLE")
         # ROLE answers ["master", ...] or ["slave", host, port, state of the link, offset].
         if reply[0] == "master":
+            # It answers ROLE while it reads its files, at which it may still fail.
+            if (await topology.read_info(access, "persistence")).get("loading") == "1":
+                return "it is loading its data"
             return FORGOTTEN if access.node in await find_forgotten_primaries(access.site, self.opt) else None
         return None if reply[3] == "connected" else f"the replica's link state is {reply[3]}"
 

@@ -29,6 +29,7 @@ DISPLAY_NAMES = {  # for faults whose name does not fit into a phrase
     "disk_eio": "failing disk",
     "disk_full": "full disk",
     "disk_slow": "slow disk",
+    "host_restart": "reboot",
     "power": "power cut",
 }
 ISOLATING_SHAPES = ("split", "one", "halves", "majority", "minority", "minority-third", "primary", "alone")

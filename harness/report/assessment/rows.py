@@ -86,8 +86,13 @@ def format_progress(results: Results, part: Part) -> str:
 
 
 def describe_broken_nodes(own: Results) -> list[str]:
-    """Return a sentence for each node that stayed broken, with what it logged."""
-    return [label_nodes(anomaly.message, own.names) for anomaly in own.anomalies if anomaly.type == NOT_RECOVERED]
+    """Return a sentence for each node that stayed broken, with what it logged. Nodes of which the same is said share one."""
+    subjects: dict[str, list[str]] = {}
+    for anomaly in own.anomalies:
+        if anomaly.type == NOT_RECOVERED:
+            subject, _, predicate = anomaly.message.partition(" ")
+            subjects.setdefault(predicate, []).append(subject)
+    return [label_nodes(f"{', '.join(nodes)} {predicate}", own.names) for predicate, nodes in subjects.items()]
 
 
 def describe_absence(part: Part) -> str:
