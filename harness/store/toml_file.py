@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 import tomllib
+import unicodedata
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,8 @@ MAX_NESTING = 64  # of tables and arrays, because code that walks through data i
 MAX_MEGABYTES = 16  # a recorded schedule of that size has tens of thousands of faults
 # The parser needs quadratic memory for the parts of a dotted key, so a line that begins with too many of them must not reach it.
 DEEP_KEY = re.compile(rb"""^[ \t\[]*+(?:(?:[\w-]++|"[^"\n]*+"|'[^'\n]*+')[ \t]*+\.[ \t]*+){1000}""", re.MULTILINE)
+_POSITION = re.compile(r"\(at line (\d+), column (\d+)\)$")  # only Python 3.14 has it as attributes of the error
+_LOOKALIKES = frozenset("\u00a0\u202f\u200b\u2018\u2019\u201c\u201d\u201e")
 
 
 def is_too_deep(value: Any) -> bool:
@@ -40,13 +43,24 @@ def load_toml(path: Path) -> dict[str, Any]:
     except UnicodeDecodeError as error:
         location, problem, hint = describe_encoding_error(path, data, error)
         raise UsageError(f"{location}: {problem}", way_out=hint) from error
-    except tomllib.TOMLDecodeError:
+    except tomllib.TOMLDecodeError as error:
+        _reject_lookalike(path, data.decode(), error)
         raise
     except ValueError as error:  # a number with thousands of digits
         raise UsageError(f"{path} has a number that is too long", way_out="shorten it") from error
     if tables is None or is_too_deep(tables):  # dotted keys nest without recursion in the parser
         raise UsageError(f"{path} is nested too deeply", way_out=f"use at most {MAX_NESTING} levels of tables and arrays")
     return tables
+
+
+def _reject_lookalike(path: Path, text: str, error: tomllib.TOMLDecodeError) -> None:
+    """Raise UsageError if the parser stopped at a character that only looks right, as pasting from a web page or a document leaves it."""
+    if position := _POSITION.search(str(error)):
+        line, column = map(int, position.groups())
+        character = text.split("\n")[line - 1][column - 1 : column]
+        if character in _LOOKALIKES:
+            problem = f"{path}, line {line}, column {column} has a {unicodedata.name(character).lower()}, which is not valid TOML"
+            raise UsageError(problem, way_out="replace it by a plain space or a straight quote") from error
 
 
 def _read_within_limit(path: Path) -> bytes:

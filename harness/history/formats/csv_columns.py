@@ -16,6 +16,7 @@ from splitbrain.harness.history.jepsen.keyword_strings import EXEMPT_NAMES
 from splitbrain.harness.history.values import to_hashable
 
 SPREADSHEET_DIGITS = 15  # a spreadsheet replaces all further digits by zeros
+_WRITING_FS = frozenset({"write", "put", "add", "insert", "enqueue", "push"})  # for a history that writes nothing but nulls
 _SPELLING_HINT = "write each value in one way; to keep two texts apart, put each in single quotes"
 
 
@@ -76,7 +77,7 @@ def _compare_spellings(scalars: Mapping[str, Any], sent: Collection[str], *, has
 
 def _reject_several_nulls(values: Mapping[str, Any], arguments: Collection[tuple[str, str]]) -> None:
     """Raise AmbiguousCellError if several words for null are written, since some must be text."""
-    writers = {f for f, cell in arguments if values[cell] is not None} | {"write"}
+    writers = {f for f, cell in arguments if values[cell] is not None} | _WRITING_FS
     written = {cell if cell in CERTAIN_NULLS else "": cell for f, cell in arguments if f in writers and values[cell] is None}
     if len(written) > 1:
         first, second, *_ = written.values()

@@ -13,8 +13,8 @@ from collections.abc import Iterable, Mapping, Set
 Marks = Mapping[str, str]  # the decimal mark of a number that has this separator, where that is known
 MAX_FLOAT_DIGITS = 17  # no float needs more
 _INEXACT_IDS = range(1 << 53, 10**20)  # the ids of 64 bits that a float rounds
-# A printed float has a point, or a sign in its exponent. So 12e34 is a hexadecimal id.
-_PRINTED = re.compile(r"(?!-?\d+[eE]\d+\Z)-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][-+]?\d{1,3})?", re.ASCII)
+# A printed float has a point, as in 0.5 or Oracle's .5, or a sign in its exponent. So 12e34 is a hexadecimal id.
+_PRINTED = re.compile(r"(?!-?\d+[eE]\d+\Z)-?(?:0|[1-9]\d*|(?=\.))(?:\.\d+)?(?:[eE][-+]?\d{1,3})?", re.ASCII)
 _GAPS = " '\u2019\u00a0\u202f"  # these can only separate thousands
 _MINUS = "\u2212"
 _OTHER_MARK = {".": ",", ",": "."}

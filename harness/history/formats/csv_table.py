@@ -63,7 +63,7 @@ _COLUMNS_HINT = (
 _QUOTING_HINT = "put each cell that contains the delimiter in double quotes, or name every column in the header"
 _NUMBER_HINT = "save the numbers without thousands separators, and with a decimal comma only if semicolons separate the cells"
 _QUOTED_WORD = re.compile(r"""["']([^\s"']+)(?=["'])""")
-_PLAIN_TIME = re.compile(r"\d{1,30}(\.\d+)?", re.ASCII)
+_PLAIN_NUMBER = re.compile(r"\d{1,30}(\.\d+)?", re.ASCII)
 
 
 def recognises(head: bytes) -> bool:
@@ -201,7 +201,8 @@ def _find_form(cell: str, value: Any) -> int:
     if value is None:
         return kernels.NULL_FORMS[cell] if cell in CERTAIN_NULLS else kernels.OTHER_NULL | kernels.ODD
     if isinstance(value, float):
-        decimals = 0 if "e" in cell.lower() else min(len(cell.partition(".")[2]), kernels.MAX_DECIMALS)
+        is_plain = _PLAIN_NUMBER.fullmatch(cell.removeprefix("-"))
+        decimals = min(len(cell.partition(".")[2]), kernels.MAX_DECIMALS) if is_plain else 0
         return kernels.ODD | kernels.DECIMALS << decimals | (0 if repr(value) == cell else kernels.PADDED)
     if is_long(value):
         return kernels.ODD | (kernels.ROUNDED if looks_rounded(value) else kernels.UNROUNDED)
@@ -256,7 +257,7 @@ def _convert_row(names: Sequence[str], row: Sequence[str], marks: Mapping[str, M
     except (ValueError, msgspec.ValidationError) as error:
         raise Declined("it has a row that is not an operation") from error
     if isinstance(raw.time, str):
-        if not _PLAIN_TIME.fullmatch(raw.time):
+        if not _PLAIN_NUMBER.fullmatch(raw.time):
             raise Declined("its times are not plain numbers")
         raw.time = float(raw.time) if "." in raw.time else int(raw.time)
     raw.process = int(raw.process) if re.fullmatch(r"\d{1,18}", raw.process or "", re.ASCII) else raw.process

@@ -34,6 +34,7 @@ _ESCAPED = re.compile(r"\\(u[0-9a-fA-F]{4}|.)", re.S)
 _CHARACTERS = {"newline": "\n", "space": " ", "tab": "\t", "return": "\r", "backspace": "\b", "formfeed": "\f"}
 _CHARACTER_CODE = re.compile(r"u[0-9a-fA-F]{4}|o[0-7]{1,3}")
 _INTEGER = re.compile(rb"[+-]?\d+[NM]?\Z")
+_LEADING_ZERO = re.compile(rb"[+-]?0\d+N?\Z")  # EDN forbids it, and Clojure reads it as octal
 _FLOAT = re.compile(rb"[+-]?\d+(\.\d*)?([eE][+-]?\d+)?M?\Z")
 _RATIO = re.compile(rb"[+-]?\d+/0*[1-9]\d*\Z")
 PLAIN_TAGS = (b"#uuid", b"#inst", b"#")  # of ids, dates and regular expressions, which are read as their strings
@@ -203,9 +204,11 @@ def parse_atom(kind: str, text: bytes, start: int) -> Any:
 
 
 def _parse_number(text: bytes, start: int) -> Any:
-    """Return an integer or float. A ratio, a decimal that no float represents exactly, and a symbol are returned as text."""
+    """Return an integer or float. A ratio, a decimal that no float represents exactly, an id such as 007 and a symbol are text."""
     if len(text) > MAX_DIGITS and text.rstrip(b"NM").lstrip(b"+-").isdigit():
         raise EdnError(f"a number with more than {MAX_DIGITS} digits", start)
+    if _LEADING_ZERO.match(text):
+        return text.decode()
     if _INTEGER.match(text):
         return int(text.rstrip(b"NM"))
     if _FLOAT.match(text):

@@ -17,6 +17,7 @@ _OPENS = {b"[": b"]", b"(": b")", b"{": b"}", b"#{": b"}"}
 _CLOSES = frozenset(_OPENS.values())
 _TAG = re.compile(rb"#[A-Za-z][\w./-]*")
 _UNSUPPORTED = frozenset((b";", b"\\", b'"'))  # as single tokens, these mean a comment, a character or a string with an escape
+_ZERO = ord("0")
 _MAX_CACHED_ATOMS = 1 << 16
 _BLOCK_BYTES = 1 << 20  # bytes that are tokenized at once
 
@@ -54,7 +55,7 @@ def _parse_fast(data: bytes) -> list[Any] | None:
                     items.append(make_map(inner_items, 0) if opener == b"{" else make_set(inner_items) if opener == b"#{" else inner_items)
                 except EdnError:
                     return None
-            elif token.isdigit() and len(token) < 19:
+            elif token.isdigit() and len(token) < 19 and token[0] != _ZERO:
                 items.append(int(token))
             elif token[:1] not in b"#^":
                 if token in _UNSUPPORTED:

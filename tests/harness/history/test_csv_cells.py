@@ -75,7 +75,7 @@ def test_list_with_text_that_would_be_dropped_is_rejected(tmp_path, cell):
 @pytest.mark.parametrize(
     ("cells", "cause"),
     [
-        (["1", "nil", "NULL"], "line 4: .* nil and NULL may be one value or two"),
+        (["nil", "NULL"], "line 3: .* nil and NULL may be one value or two"),
         (["a", "a "], "'a' and 'a ' may be one value or two"),
         (["1 000", "1000"], "1 000 and 1000 may be one value or two"),
         (["[:w 1 :a]", '[:w 1 "a"]'], '"a" and :a may be one value or two'),
@@ -90,7 +90,9 @@ def test_cells_that_may_be_one_value_or_two_are_rejected(tmp_path, cells, cause)
         read_values(tmp_path, cells)
 
 
-@pytest.mark.parametrize(("written", "returned"), [("1.1", "1.10"), ("0.1", "0.10000000000000001"), ("1000", "1 000"), ("'a'", '"a"')])
+@pytest.mark.parametrize(
+    ("written", "returned"), [("1.1", "1.10"), ("0.5", ".5"), ("0.1", "0.10000000000000001"), ("1000", "1 000"), ("'a'", '"a"')]
+)
 def test_a_store_may_return_a_value_in_its_own_notation(tmp_path, written, returned):
     rows = [[0, "invoke", "write", written], [0, "ok", "write", written], [0, "invoke", "read", ""], [0, "ok", "read", returned]]
     with (tmp_path / "h.csv").open("w") as file:

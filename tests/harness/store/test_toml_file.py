@@ -5,6 +5,7 @@ import pytest
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.store.plan import read_plan
+from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.nemeses.schedule.schedule_file import ScheduleContext, read_schedule
 
 PLAN = 'target = "quorum_store"  # läuft\nnodes = 5\nconcurrency = "10"\nnemesis = ["partition", "kill"]\n'
@@ -40,3 +41,10 @@ def test_values_may_be_written_as_on_command_line(tmp_path):
     (tmp_path / "schedule.toml").write_text(SCHEDULE)
     (tmp_path / "typed.toml").write_text(SCHEDULE.replace('"5s"', '"5"', 1).replace('"5s"', "5"))
     assert read_schedule(tmp_path / "typed.toml", make_frame()) == read_schedule(tmp_path / "schedule.toml", make_frame())
+
+
+@pytest.mark.parametrize(("line", "cause"), [('at =\u00a0"1s"', "no-break space"), ("at = \u201c1s\u201d", "left double quotation mark")])
+def test_a_character_that_only_looks_right_is_named(tmp_path, line, cause):
+    (tmp_path / "drill.toml").write_text(f"[[line]]\n{line}\n", "utf-8")
+    with pytest.raises(UsageError, match=f"line 2, column . has a {cause}"):
+        load_toml(tmp_path / "drill.toml")
