@@ -530,7 +530,7 @@ class Target:
         return ""
 
     def explain_write_loss(self) -> str:
-        """Return why these settings may lose acknowledged writes, or "". A sweep's anomalies after a restart then give unknown."""
+        """Return why these settings may lose acknowledged writes, or "". A sweep names that in a note."""
         return next((row.says for row in self.promises if row.loses_writes and row.applies(self.settings())), "")
 
     def settings(self) -> Mapping[str, Any]:
