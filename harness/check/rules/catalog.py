@@ -12,6 +12,7 @@ from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.check.rules.cut_short import doubt_early_end
 from splitbrain.harness.check.rules.discarded_data import doubt_after_change, doubt_after_discard, doubt_dropped_data
 from splitbrain.harness.check.rules.gaps import doubt_gaps
+from splitbrain.harness.check.rules.lost_keys import find_lost_keys
 from splitbrain.harness.check.rules.max_loss import apply_loss_limit
 from splitbrain.harness.check.rules.missing_settings import doubt_missing_settings
 from splitbrain.harness.check.rules.nothing_observed import doubt_without_observations
@@ -42,6 +43,7 @@ RULES: list[Rule] = [
     doubt_uncertain_init,
     doubt_without_observations,
     doubt_gaps,
+    find_lost_keys,
     apply_loss_limit,
 ]
 

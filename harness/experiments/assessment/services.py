@@ -62,7 +62,7 @@ def list_services(request: Request, facts: Facts) -> list[Service]:
     if not _covers_each_system(request, facts):
         system = decide(request, facts).system
         name = _name_service(system) if system is not None else Path(request.plan.target).stem
-        cache = find_cache_setting(system, request.plan, facts.project) if system is not None else ""
+        cache = find_cache_setting(system, request.plan, facts) if system is not None else ""
         return [Service(name, system, *_ask_for_episodes(request, facts), cache)]
     request, facts = _ask_for_episodes(request, facts)
     project, services = facts.project, []
@@ -71,7 +71,7 @@ def list_services(request: Request, facts: Facts) -> list[Service]:
         own_request = replace(request, plan=replace(request.plan, target_options=options))
         located = narrow_selection(facts.located, system, whole_project)
         own_facts = replace(facts, located=located, project=replace(project, systems=[system], unknown_services=[]))
-        services.append(Service(name, system, own_request, own_facts, find_cache_setting(system, request.plan, facts.project)))
+        services.append(Service(name, system, own_request, own_facts, find_cache_setting(system, request.plan, facts)))
     return sorted(services, key=lambda service: bool(service.cache))
 
 

@@ -12,6 +12,7 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.experiments.assessment.caches import find_cache_setting
 from splitbrain.harness.report.assessment.headline import write_headline
+from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
@@ -77,7 +78,14 @@ def test_the_user_can_make_its_losses_count(add_redis, words):
 
 @pytest.mark.parametrize(
     ("neighbour", "data_folders", "is_cache"),
-    [("sleep", (), False), ("memcached", (), False), ("nats-server", (), False), ("dragonfly", (), False), ("qdrant", ("/data",), True)],
+    [
+        ("sleep", (), False),
+        ("memcached", (), False),
+        ("nats-server", (), False),
+        ("dragonfly", (), False),
+        ("prometheus", ("/data",), False),
+        ("qdrant", ("/data",), True),
+    ],
 )
 def test_it_is_a_cache_only_beside_a_store(project, add_redis, core_nats, neighbour, data_folders, is_cache):
     remove_etcd(project)
@@ -90,7 +98,7 @@ def test_it_is_a_cache_only_beside_a_store(project, add_redis, core_nats, neighb
 @pytest.mark.parametrize(("other_setting", "is_cache"), [("", True), ("maxmemory-policy allkeys-lru", False)])
 def test_two_caches_do_not_excuse_each_other(other_setting, is_cache):
     systems = [SystemReport("redis", "Redis", [], cache=setting) for setting in (NO_PERSISTENCE, other_setting)]
-    assert bool(find_cache_setting(systems[0], Plan(""), ProjectReport(systems, {}))) is is_cache
+    assert bool(find_cache_setting(systems[0], Plan(""), Facts(Plan(""), ProjectReport(systems, {})))) is is_cache
 
 
 @pytest.mark.parametrize("has_second_system", [False, True])
