@@ -115,3 +115,13 @@ class SimulatedRun:
         (folder / "history.jsonl").write_bytes(msgspec.json.Encoder().encode_lines([header, *self.ops]))
         (folder / "events.jsonl").write_text("".join(json.dumps(event) + "\n" for event in self.events))
         return folder
+
+
+def store_register_run(folder, final_values, **plan):
+    """Two clients write 1 and then 2 to a key. Others read it at the end, one on each node."""
+    run = SimulatedRun()
+    for value in (1, 2):
+        run.add_call(value, value + 0.1, value, "write", {"key": "k", "value": value}, "n1")
+    for process, (node, value) in enumerate(zip(NODES, final_values, strict=True), 10):
+        run.add_call(33.1, 33.2, process, "read", {"key": "k", "value": None}, node, result={"key": "k", "value": value})
+    return run.store_as("register", folder / "run", **plan)

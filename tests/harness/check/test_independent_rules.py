@@ -17,6 +17,7 @@ from splitbrain.harness.core.protocols.recreation import RECREATION_DOUBT
 from splitbrain.harness.core.rulings import ALL, Waiver, decide
 from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.store.logs import STAMP_LENGTH
+from testkit.checkers.histories_availability import store_register_run
 from testkit.simulation.running import play
 from testkit.simulation.stores import Store
 
@@ -30,6 +31,7 @@ EVENTS = [
     {"event": "data-discarded", "says": "n1 lost its emptyDir"},
     {"event": RECREATION_DOUBT, "says": "a job failed"},
     {"event": "change-doubt", "says": "a step needs a terminal"},
+    {"event": "gaps", "services": [{"name": "search", "why": "it has no target", "gap": "store"}]},
 ]
 ALL_EXPLANATIONS = {module: list(module.EXPLANATIONS) for module in (histories, runs)}
 FAILOVER = [{"fault": "partition", "target": "primary-or-one", "shape": "alone", "at": 1, "for": 3}]
@@ -79,7 +81,9 @@ def samples(tmp_path_factory):
     printed.case.history.is_printed = True
     printed = printed._replace(checkers=dict.fromkeys(printed.checkers, NeedsFields()))
     unsettled = invalid._replace(case=invalid.case._replace(unsettled_keys=[None]))
-    return [valid, invalid, empty, printed, unsettled, *collect_from_run(folder / "safe", True), *collect_from_run(folder / "risky", False)]
+    lost_key = collect(store_register_run(folder / "register", [1, 1, 1], promised="sequential"))
+    simulated = [*collect_from_run(folder / "safe", True), *collect_from_run(folder / "risky", False)]
+    return [valid, invalid, empty, printed, unsettled, lost_key, *simulated]
 
 
 @pytest.fixture
