@@ -60,19 +60,22 @@ def build_patch(original: Files, names: Collection[str]) -> dict[str, Any]:
 
 async def send_configuration(access: Access, original: Files, names: Collection[str]) -> None:
     """Change the copy's configuration, restart the servers that need it, and wait until the members have the roles that it asks for."""
-    site = access.site
-    endpoints = [site.endpoint(node, node.port(MANAGER, PORT)) for node in serving_nodes(site)]
     await send_json(access.endpoint(access.node.port(MANAGER, PORT)), "PATCH", "/config", build_patch(original, names))
     await asyncio.sleep(RELOAD_S)
-    for endpoint in endpoints:
-        with contextlib.suppress(Definite):  # the wait below tells
-            if (await get_json_object(endpoint, "/patroni")).get("pending_restart"):
-                await send_json(endpoint, "POST", "/restart", {}, RESTART_LIMIT_S)
     deadline = Deadline(SETTLING_LIMIT_S)
-    while problem := await _explain_unsettled(site):
+    while problem := await _explain_unsettled(access.site):
         if not deadline.left():
             raise Definite(problem)
+        await _restart_pending(access.site)
         await asyncio.sleep(POLL_INTERVAL_S)
+
+
+async def _restart_pending(site: Site) -> None:
+    for node in serving_nodes(site):
+        endpoint = site.endpoint(node, node.port(MANAGER, PORT))
+        with contextlib.suppress(Definite):  # the caller sees whether it has worked
+            if (await get_json_object(endpoint, "/patroni")).get("pending_restart"):
+                await send_json(endpoint, "POST", "/restart", {}, RESTART_LIMIT_S)
 
 
 async def _explain_unsettled(site: Site) -> str:

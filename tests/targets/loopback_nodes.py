@@ -70,7 +70,7 @@ def scripted_server(*answers):
             self.end_headers()
             self.wfile.write(answer[1].encode())
 
-        do_GET = do_POST = do_PUT = do_DELETE = respond
+        do_GET = do_POST = do_PUT = do_PATCH = do_DELETE = respond
 
         def log_message(self, *_):
             pass
