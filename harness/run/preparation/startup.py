@@ -54,6 +54,7 @@ def await_startup(plan: Plan, inspect: Callable[[], ProjectReport], needs_health
                 forbidding = project
             elif project.systems and all(system.answered for system in project.systems):
                 forbidding = None
+            _note_stalled_members(plan, project)
             signs = _list_retries(project, retrying_since, began) if needs_health else []
             signs += _list_late_members(plan, project, began) + _list_startups(project, began, needs_health, needs_system)
             signs = [(project.name_by_service(reason.removeprefix(BROKEN_PREFIX), plan), limit_s) for reason, limit_s in signs]
@@ -92,6 +93,21 @@ def _list_retries(project: ProjectReport, retrying_since: dict[str, float], bega
             since = retrying_since.setdefault(system.nodes[0].name, clock.time())
             signs.append((system.wrong, since + compute_retry_wait_s(system.retry_s) - began))
     return signs
+
+
+def _note_stalled_members(plan: Plan, project: ProjectReport) -> None:
+    """Add the late members that only repeat an error to the `stalled` of a copy in Docker, so that no later wait includes them."""
+    copy = plan.copy
+    if copy is None or copy.host or read_ready_timeout(plan) is not None or any(system.wrong for system in project.systems):
+        return
+    earliest = clock.time() - scale_limit(FORMING_AGE_S)
+    awaited = [each for each in project.unknown if each.service not in copy.stalled and each.started > earliest]
+    if late := [each.name for each in awaited if any(_lacks_server(each, system, project) for system in project.systems)]:
+        from splitbrain.harness.clusters.docker.copies.stalls import await_stalls
+        from splitbrain.harness.clusters.docker.engine import Engine
+
+        with contextlib.closing(Engine()) as engine:
+            copy.stalled.update(await_stalls(engine, late))
 
 
 def _list_late_members(plan: Plan, project: ProjectReport, began: float) -> list[Sign]:
@@ -165,11 +181,18 @@ def _may_join(node: Container, others: Sequence[Container], jobs: Sequence[Conta
 
 def _note_absent_members(project: ProjectReport) -> ProjectReport:
     """Add the containers that should have a server to their system's absent members, by name. Return the project."""
-    for container in filter(late_members.may_get_server, project.unknown):
+    for container in project.unknown:
         for system in project.systems:
-            has_same_image = any(container.image == node.image for node in _list_nodes(system, project))
-            is_stuck = has_same_image and late_members.runs_starter(container)
-            if is_stuck or _is_expected(container, system, project) or late_members.will_start_server(container, [system.target]):
+            if _lacks_server(container, system, project):
                 others = [host for host in system.absent_members if not has_name(container, host)]
                 system.absent_members = [*others, container.name]
     return project
+
+
+def _lacks_server(container: Container, system: SystemReport, project: ProjectReport) -> bool:
+    """Return whether a container without a server should have one of this system."""
+    if not late_members.may_get_server(container):
+        return False
+    has_same_image = any(container.image == node.image for node in _list_nodes(system, project))
+    is_stuck = has_same_image and late_members.runs_starter(container)
+    return is_stuck or _is_expected(container, system, project) or late_members.will_start_server(container, [system.target])

@@ -23,7 +23,7 @@ from docker.errors import NotFound
 from splitbrain.harness.clusters.docker.attach import ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.copies.disks import is_placeholder
 from splitbrain.harness.clusters.docker.copies.evidence import quote_logs
-from splitbrain.harness.clusters.docker.copies.stalls import StallWatch
+from splitbrain.harness.clusters.docker.copies.stalls import STALLED, StallWatch
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import list_processes, read_listening_ports
 from splitbrain.harness.core.errors import SetupError
@@ -130,7 +130,7 @@ class ReadinessWait:
 
     def _note_stalls(self, containers: list[Inspection]) -> None:
         for container in containers:
-            failed = self.describe_failure(container, "has opened no port, and repeats an error")
+            failed = self.describe_failure(container, STALLED)
             self.stalled[failed.service] = failed.says
             self.notes[failed.service] = f"{failed.service} {failed.says}; {LONGER_TIMEOUT}"
 

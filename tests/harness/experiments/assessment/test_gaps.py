@@ -4,6 +4,7 @@ import re
 import shlex
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -121,11 +122,15 @@ def test_a_member_that_only_a_later_copy_lacks_is_a_gap_of_its_rows(project, run
     assert [decision.valid for decision in run_gaps] == [True, "unknown"]
 
 
-def test_a_member_that_has_stalled_is_not_waited_for(project, monkeypatch):
+@pytest.mark.parametrize("at_start", [{"standby": "repeats an error"}, {}])
+def test_a_member_that_has_stalled_is_not_waited_for(project, monkeypatch, at_start):
     add_service(project, "standby", STANDBY | {"started": startup.clock.time()})
-    describe_copy(monkeypatch, stalled={"standby": "repeats an error"})
+    describe_copy(monkeypatch, stalled=dict(at_start))
+    monkeypatch.setattr("splitbrain.harness.clusters.docker.copies.stalls.await_stalls", lambda *_: {"standby": "repeats an error"})
+    monkeypatch.setattr("splitbrain.harness.clusters.docker.engine.Engine", Mock())
     monkeypatch.setattr(startup.StartupWait, "should_retry", lambda _, reason, limit_s: limit_s > 0 and pytest.fail(reason))
     assert main(["run", *COPY, *ONE_ROW]) == 2
+    assert "repeats an error" in read_results()["reason"]
 
 
 @pytest.mark.parametrize(("words", "code"), [([], 2), (["--without", "etcd4"], 0), (["--without", "web"], 2), (["--service", "etcd"], 0)])

@@ -245,3 +245,17 @@ def test_a_repeated_error_ends_the_wait_once_all_else_is_ready(world, standby, p
     readiness = waiting.ReadinessWait(world, "sb-abcdef", world.said.append)
     readiness.wait()
     assert (world.now, "standby" in readiness.stalled) == (ready_at, has_stalled)
+
+
+@pytest.mark.parametrize(
+    ("standby", "ends_at", "stalled"),
+    [
+        (lambda _: LOOPING._replace(restarts=1), 25, ["standby"]),
+        (change(LOOPING, 20, State(logs="ready")), 21, []),
+        (lambda _: State(logs="copying"), 10, []),
+    ],
+)
+def test_a_member_that_fails_after_it_counted_as_ready_is_watched_only_while_it_errs(world, monkeypatch, standby, ends_at, stalled):
+    monkeypatch.setattr(stalls, "quote_logs", lambda *_: [])
+    world.services, world.now = {"standby": standby}, 10.0
+    assert (list(stalls.await_stalls(world, ["standby"])), world.now) == (stalled, ends_at)
