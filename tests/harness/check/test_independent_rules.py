@@ -12,6 +12,7 @@ from splitbrain.harness.check.collecting import collect_evidence
 from splitbrain.harness.check.explaining import histories, runs
 from splitbrain.harness.check.jobs.case import CheckRequest, read_case
 from splitbrain.harness.check.rules import catalog, record_checks
+from splitbrain.harness.core.protocols.copies import MISSING_SETTINGS
 from splitbrain.harness.core.protocols.points import TRACED
 from splitbrain.harness.core.protocols.recreation import RECREATION_DOUBT
 from splitbrain.harness.core.rulings import ALL, Waiver, decide
@@ -32,6 +33,7 @@ EVENTS = [
     {"event": RECREATION_DOUBT, "says": "a job failed"},
     {"event": "change-doubt", "says": "a step needs a terminal"},
     {"event": "gaps", "services": [{"name": "search", "why": "it has no target", "gap": "store"}]},
+    {"event": MISSING_SETTINGS, "service": "db", "says": "its folder could not be read", "hint": "make it readable"},
 ]
 ALL_EXPLANATIONS = {module: list(module.EXPLANATIONS) for module in (histories, runs)}
 FAILOVER = [{"fault": "partition", "target": "primary-or-one", "shape": "alone", "at": 1, "for": 3}]
