@@ -225,7 +225,7 @@ def test_unsupported_fault_is_reported_with_a_reason(tmp_path):
     schedule = driver(tmp_path, nemesis=["partition", "clock"], mechanisms=mechanisms)
     assert schedule.possible(mechanisms) == {
         "partition": {"possible": True, "why": "", "mechanism": "nft"},
-        "clock": {"possible": False, "why": "ptrace is forbidden; add SYS_PTRACE"},
+        "clock": {"possible": False, "why": "ptrace is forbidden; add SYS_PTRACE", "lacking": True},
     }
 
 
