@@ -78,10 +78,14 @@ def adopt_stored_settings(plan: Plan, copy: Copy, say: Say) -> Copy:
     with contextlib.closing(Engine()) as engine, engine.translate_errors("giving the copy the original's settings"):
         adoption = _Adoption(engine, plan, copy, say)
         adoption.run()
-    for note in adoption.notes:
+    notes = [
+        f"{service} has got settings from the original's {path}: {format_name_list(sorted(names))}"
+        for (service, path), names in adoption.carried.items()
+    ]
+    for note in notes:
         say(f"note: {note}")
     missing = tuple(dict.fromkeys([*copy.missing_settings, *adoption.missing]))
-    return replace(copy, original_folders=(), notes=(*copy.notes, *adoption.notes), missing_settings=missing)
+    return replace(copy, original_folders=(), notes=(*copy.notes, *notes), missing_settings=missing)
 
 
 def find_differences(
@@ -102,7 +106,7 @@ class _Adoption:
     def __init__(self, engine: Engine, plan: Plan, copy: Copy, say: Say) -> None:
         self._engine, self._plan, self._copy, self._say = engine, plan, copy, say
         self._kinds, self._chosen = list_kinds(), ChosenSettings.read(plan.copy_source)
-        self.notes: list[str] = []
+        self.carried: dict[tuple[str, str], set[str]] = {}  # by service and folder
         self.missing: list[MissingSettings] = []
 
     def run(self) -> None:
@@ -174,4 +178,4 @@ class _Adoption:
             says = f"the original's {service} has other settings in {difference.original.path} ({names}), but {failure}"
             self.missing.append(MissingSettings(service, says, f"set {names} with --set-up, as you want that tested"))
         else:
-            self.notes.append(f"{service} has got settings from the original's {difference.original.path}: {names}")
+            self.carried.setdefault((service, difference.original.path), set()).update(difference.names)
