@@ -108,6 +108,6 @@ def test_a_minority_comes_up_first():
 def test_unsupported_fault_is_reported_and_unknown_schedule_is_refused():
     mechanisms = {"links": Mechanism("links", "nft"), "disk:power": Mechanism("disk:power", works=False, why="w")}
     possible = driver("amnesia-majority", mechanisms=mechanisms).possible(mechanisms)
-    assert possible["power"] == {"possible": False, "why": "w"} and possible["partition"]["possible"]
+    assert possible["power"] == {"possible": False, "why": "w", "lacking": True} and possible["partition"]["possible"]
     with pytest.raises(UsageError, match="neither a file nor a built-in schedule"):
         schedule_path("zombie-king")
