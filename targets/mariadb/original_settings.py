@@ -14,7 +14,7 @@ from splitbrain.harness.core.protocols.original_settings import Files, LiveSetti
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.mariadb.settings import NO_SETTINGS, ROLE_VARIABLES
 from splitbrain.targets.mariadb.topology import connect
-from splitbrain.targets.mariadb.variables import read_variables
+from splitbrain.targets.mariadb.variables import is_on, read_variables
 
 PERSISTED_FILE, IDENTITY_FILE = "mysqld-auto.cnf", "auto.cnf"
 NOTHING_PERSISTED = '{"Version": 1, "mysql_server": {}}'
@@ -26,6 +26,7 @@ DECISIVE = re.compile(
     r"innodb_(flush_log_at_trx_commit|doublewrite|snapshot_isolation)|sync_binlog|transaction_isolation|tx_isolation"
     r"|rpl_semi_sync_(master|source)_(enabled|timeout|wait_point)|wsrep_sync_wait|group_replication_consistency"
 )
+SEMI_SYNC_PLUGINS = {"rpl_semi_sync_master_enabled": "semisync_master.so", "rpl_semi_sync_source_enabled": "semisync_source.so"}
 Path = tuple[str, ...]  # the keys that lead to a variable in the file, whose sections differ between versions
 
 
@@ -72,11 +73,24 @@ async def read_live_settings(access: Access) -> dict[str, LiveSetting]:
         return {}
     async with connect(access) as connection:
         variables = await read_variables(connection, "%")
-    return {
-        name: LiveSetting(value, f"add `--{name.replace('tx_', 'transaction_').replace('_', '-')}={value}` to the command of {{service}}")
-        for name, value in variables.items()
-        if DECISIVE.fullmatch(name)
-    }
+    return select_decisive(variables)
+
+
+def select_decisive(variables: Mapping[str, str]) -> dict[str, LiveSetting]:
+    """Semi-synchronous replication that is switched off equals none, which in MySQL has no variables at all."""
+    values = dict.fromkeys(SEMI_SYNC_PLUGINS, "OFF") | {name: value for name, value in variables.items() if DECISIVE.fullmatch(name)}
+    if "transaction_isolation" in values:
+        values.pop("tx_isolation", None)
+    if not any(is_on(values[name]) for name in SEMI_SYNC_PLUGINS):
+        values = {name: value for name, value in values.items() if name in SEMI_SYNC_PLUGINS or not name.startswith("rpl_semi_sync_")}
+    return {name: LiveSetting(value, _describe_remedy(name, value, variables)) for name, value in values.items()}
+
+
+def _describe_remedy(name: str, value: str, variables: Mapping[str, str]) -> str:
+    option = f"--{name.replace('tx_', 'transaction_').replace('_', '-')}={value}"
+    if name in SEMI_SYNC_PLUGINS and is_on(value) and "mariadb" not in variables.get("version", "").lower():
+        option = f"--plugin-load-add={SEMI_SYNC_PLUGINS[name]} {option}"
+    return f"add `{option}` to the command of {{service}}"
 
 
 STORED_SETTINGS = StoredSettings((IDENTITY_FILE,), (PERSISTED_FILE,), read_persisted_file, write_persisted_file)

@@ -23,13 +23,13 @@ GENERATED_FILES = ("postgresql-auto-failover*", "postgresql.stolon*")
 SETTING = re.compile(r"\s*([\w.$]+)\s*=?\s*('(?:[^'\\]|''|\\.)*'|[^\s#']+)")
 # Whom the server follows, and what depends on addresses or on files that the copy lacks.
 OWN_SETTINGS = re.compile(
-    r"primary_(conninfo|slot_name)|recovery_target.*|listen_addresses|ssl.*|data_directory|(hba|ident|external_pid)_file|include.*"
+    r"primary_(conninfo|slot_name)|recovery_target.*|listen_addresses|ssl.*|data_directory|(hba|ident|external_pid)_file"
 )
 TRUSTING_RULE = re.compile(r"^host all all (?:all|0\.0\.0\.0/0) trust$", re.MULTILINE)
 START_OF_CARRIED_RULES = "# The original's rules:"
 END_OF_CARRIED_RULES = "# The copy's own rules, for its own addresses:"
 DECISIVE = ["fsync", "full_page_writes", "synchronous_commit", "default_transaction_isolation"]
-SYSTEM_SQL = f"select name, reset_val from pg_settings where name = any(%s) and strpos(sourcefile, '/{SYSTEM_FILE}') > 0"
+FILES_SQL = "select name, reset_val from pg_settings where name = any(%s) and source = 'configuration file'"
 SCOPED_SQL = """select quote_ident(datname), quote_ident(rolname), split_part(setting, '=', 1), split_part(setting, '=', 2)
 from pg_db_role_setting left join pg_database d on d.oid = setdatabase left join pg_roles r on r.oid = setrole, unnest(setconfig) setting
 where split_part(setting, '=', 1) = any(%s)"""
@@ -39,18 +39,28 @@ def _choose_main_file(files: Files) -> str:
     return PATRONI_BASE_FILE if PATRONI_BASE_FILE in files else MAIN_FILE
 
 
+def _read_line(line: str) -> tuple[str, str]:
+    """Return the name and the quoted value of a line's setting, if any. The name of an `include` has its path, as there may be several."""
+    if (match := SETTING.match(line)) is None:
+        return "", ""
+    name, value = match[1].lower(), match[2] if match[2].startswith("'") else f"'{match[2]}'"
+    return f"{name} {value}" if name.startswith("include") else name, value
+
+
 def _list_lines(files: Files, name: str, seen: set[str]) -> Iterator[tuple[str, str, str]]:
-    """Yield the file, name and value of each setting in a file and in those that it includes from the same folder, in their order."""
+    """Yield the file, name and value of each setting in a file and in those that it includes from the same folder, in their order.
+
+    An `include` of another place counts as a setting: the copy has the same image and mounts, or else fails with it.
+    """
     if name in seen or any(fnmatchcase(name, pattern) for pattern in GENERATED_FILES):
         return
     seen.add(name)
-    for match in filter(None, map(SETTING.match, files.get(name, "").splitlines())):
-        setting, value = match[1].lower(), match[2] if match[2].startswith("'") else f"'{match[2]}'"
-        if not setting.startswith("include"):
+    for setting, value in map(_read_line, files.get(name, "").splitlines()):
+        path = posixpath.normpath(posixpath.join(posixpath.dirname(name), value[1:-1]))
+        if not setting.startswith("include") or path.startswith(("/", "../")):
             yield name, setting, value
             continue
-        path = posixpath.normpath(posixpath.join(posixpath.dirname(name), value[1:-1]))
-        included = sorted(each for each in files if posixpath.dirname(each) == path) if setting == "include_dir" else [path]
+        included = sorted(each for each in files if posixpath.dirname(each) == path) if setting.startswith("include_dir") else [path]
         for each in included:
             yield from _list_lines(files, each, seen)
 
@@ -58,16 +68,16 @@ def _list_lines(files: Files, name: str, seen: set[str]) -> Iterator[tuple[str, 
 def read_file_settings(is_main: bool, files: Files) -> dict[str, str]:
     """Return the settings of the main file, or else those of ALTER SYSTEM, which override them."""
     lines = _list_lines(files, _choose_main_file(files) if is_main else SYSTEM_FILE, set())
-    return {name: value for _, name, value in lines if not OWN_SETTINGS.fullmatch(name)}
+    return {name: value for _, name, value in lines if name and not OWN_SETTINGS.fullmatch(name)}
 
 
 def write_file_settings(is_main: bool, own: Files, original: Files, names: Collection[str]) -> Files:
-    """Remove the copy's lines for these settings, and append the original's values."""
+    """Remove the copy's lines for these settings, and append the original's in their order."""
     file, wanted = _choose_main_file(own) if is_main else SYSTEM_FILE, read_file_settings(is_main, original)
     written = {}
     for each in {file, *(source for source, _, _ in _list_lines(own, file, set()))}:
-        lines = [line for line in own.get(each, "").splitlines() if not ((match := SETTING.match(line)) and match[1].lower() in names)]
-        lines += [f"{name} = {wanted[name]}" for name in names if name in wanted and each == file]
+        lines = [line for line in own.get(each, "").splitlines() if _read_line(line)[0] not in names]
+        lines += [f"{name.partition(' ')[0]} = {value}" for name, value in wanted.items() if name in names and each == file]
         written[each] = "".join(f"{line}\n" for line in lines)
     return written
 
@@ -91,11 +101,11 @@ def write_rules(own: Files, original: Files, names: Collection[str]) -> Files:
 
 
 async def read_live_settings(access: Access) -> dict[str, LiveSetting]:
-    """Return the settings of databases and roles, and those of ALTER SYSTEM in case the data is in the container's own file system."""
+    """Return the settings of databases and roles, and those from files, since some may be in the container's own file system."""
     if access.node.instance is not None and not access.node.instance.serves:
         return {}
     settings = {}
-    for name, value in await ask(access, SYSTEM_SQL, DECISIVE):
+    for name, value in await ask(access, FILES_SQL, DECISIVE):
         settings[name] = LiveSetting(value, f"add `-c {shlex.quote(f'{name}={value}')}` to the command of {{service}}")
     for database, role, name, value in await ask(access, SCOPED_SQL, DECISIVE):
         owner = f"ROLE {role or 'ALL'}{f' IN DATABASE {database}' if database else ''}" if role or not database else f"DATABASE {database}"

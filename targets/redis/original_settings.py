@@ -20,6 +20,7 @@ OWN_SETTINGS = re.compile(
 )
 # What a failover or a Sentinel has written. A start script makes such a file anew, with the copy's own peers.
 LEARNT_STATE = re.compile(r"^\s*((replicaof|slaveof)\s+[\d.:]+\s|sentinel myid)", re.MULTILINE | re.IGNORECASE)
+DIRECTIVE = re.compile(r"[A-Za-z][\w.-]*")  # another program's file may have such a name, and lines like `password=x`
 GLOBAL_SENTINEL_SETTINGS = ("resolve-hostnames", "deny-scripts-reconfig")
 QUORUM_AT = 5  # in `sentinel monitor NAME HOST PORT QUORUM`
 DECISIVE = (
@@ -40,7 +41,7 @@ DECISIVE = (
 def _name_setting(file: str, line: str) -> str:
     """Return the name of a line's setting, such as `save in redis.conf`, or "" if it has none that a copy can share."""
     words = line.split()
-    if not words or words[0].startswith("#"):
+    if not words or not DIRECTIVE.fullmatch(words[0]):
         return ""
     name, owner = words[0].lower(), ""
     if name == "sentinel" and len(words) > 2:

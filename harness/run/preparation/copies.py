@@ -6,7 +6,6 @@ import contextlib
 import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from fnmatch import fnmatchcase
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -98,12 +97,11 @@ def _attach_to_copy(plan: Plan, is_application: bool = False, reuse_images: bool
 
 def _match_original(plan: Plan, copy: Copy) -> Copy:
     """Give the copy the settings that the project's files do not show. Return it with those that it lacks in the services under test."""
-    from splitbrain.harness.run.preparation.live_settings import compare_live_settings
+    from splitbrain.harness.run.preparation.live_settings import compare_live_settings, is_tested
     from splitbrain.harness.run.preparation.stored_settings import adopt_stored_settings
 
-    copy = compare_live_settings(plan, adopt_stored_settings(plan, copy, _say))
-    tested = [each for each in copy.missing_settings if any(fnmatchcase(each.service, pattern) for pattern in plan.service or ["*"])]
-    return replace(copy, missing_settings=tuple(tested))
+    copy = compare_live_settings(plan, adopt_stored_settings(plan, copy, _say), _say)
+    return replace(copy, missing_settings=tuple(each for each in copy.missing_settings if is_tested(plan, each.service)))
 
 
 def _loads_databases_directly(plan: Plan) -> bool:

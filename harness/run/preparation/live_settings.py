@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator, Iterator, Mapping
+from fnmatch import fnmatchcase
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
@@ -13,9 +14,10 @@ from splitbrain.harness.clusters.detection import DetectedSystem, detect_systems
 from splitbrain.harness.clusters.docker.copies.running_original import find_running_original
 from splitbrain.harness.clusters.docker.project import Project, open_project
 from splitbrain.harness.clusters.logins import remember_refusal, settle_logins
+from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import Definite, Indefinite, SplitbrainError
 from splitbrain.harness.core.options import ALL_FOLLOWING
-from splitbrain.harness.core.protocols.cluster import Attach
+from splitbrain.harness.core.protocols.cluster import Attach, Say
 from splitbrain.harness.core.protocols.copies import Copy, MissingSettings
 from splitbrain.harness.core.protocols.original_settings import HasLiveSettings, LiveSetting
 from splitbrain.harness.core.protocols.target import Access, Target
@@ -40,6 +42,13 @@ class Server(NamedTuple):
     access: Access
 
 
+class Answers(NamedTuple):
+    """The settings that a project's services have told, and the services that would not."""
+
+    told: ByService
+    silent: list[str]
+
+
 def attach_to_copy(plan: Plan, copy: Copy) -> Attach:
     """Return the selection of all the copy's services, also of those that the plan does not test."""
     return Attach(copy.project, source=plan.copy_source, copy=copy)
@@ -52,24 +61,48 @@ def await_servers(plan: Plan, copy: Copy) -> None:
         await_startup(replace(plan, target=""), lambda: inspect_project(attach, plan.target_options), needs_system=False)
 
 
-def compare_live_settings(plan: Plan, copy: Copy) -> Copy:
-    """Return the copy with a record of each such setting that it lacks."""
+def is_tested(plan: Plan, service: str) -> bool:
+    """Return whether --service includes this one."""
+    return any(fnmatchcase(service, pattern) for pattern in plan.service or ["*"])
+
+
+def compare_live_settings(plan: Plan, copy: Copy, say: Say) -> Copy:
+    """Return the copy with a record of each such setting that it lacks, and with a note on the services that could not be compared."""
     original = find_running_original(copy)
     if original is None:
         return copy
-    wanted = clock.run(_read_settings(Attach(containers=original.containers), plan.target_options))
-    if not any(wanted.values()):
+    try:
+        answers = clock.run(_read_settings(Attach(containers=original.containers), plan.target_options))
+    except SplitbrainError as error:  # its containers have stopped meanwhile, or this machine cannot reach them
+        return _note_uncompared(copy, "the running original", error.seen, say)
+    if silent := [service for service in answers.silent if is_tested(plan, service)]:
+        why = "it refused the login or the query, or did not answer"
+        copy = _note_uncompared(copy, f"the running original's {format_name_list(silent)}", why, say)
+    wanted = {service: settings for service, settings in answers.told.items() if settings and is_tested(plan, service)}
+    if not wanted:
         return copy
     chosen = ChosenSettings.read(plan.copy_source)
 
-    def compare() -> list[MissingSettings]:
-        present = clock.run(_read_settings(attach_to_copy(plan, copy), plan.target_options))
-        return list(list_missing(wanted, present, original.changed_services, chosen))
+    def compare() -> tuple[list[MissingSettings], list[str]]:
+        present: ByService = {}
+        with contextlib.suppress(SplitbrainError):  # the command's own survey reports what is wrong
+            present = clock.run(_read_settings(attach_to_copy(plan, copy), plan.target_options)).told
+        comparable = {service: settings for service, settings in wanted.items() if service in present}
+        return list(list_missing(comparable, present, original.changed_services, chosen)), sorted(wanted.keys() - present.keys())
 
-    if missing := compare():
+    missing, silent = compare()
+    if missing or silent:
         await_servers(plan, copy)
-        missing = compare()
+        missing, silent = compare()
+    if silent:
+        copy = _note_uncompared(copy, f"the running original's {format_name_list(silent)}", "the copy did not tell its own", say)
     return replace(copy, missing_settings=(*copy.missing_settings, *missing))
+
+
+def _note_uncompared(copy: Copy, owner: str, why: str, say: Say) -> Copy:
+    note = f"the settings of {owner} were not compared with the copy's ({why}), so the copy may lack some that were made at run time"
+    say(f"note: {note}")
+    return replace(copy, notes=(*copy.notes, note))
 
 
 def list_missing(wanted: ByService, present: ByService, changed: frozenset[str], chosen: ChosenSettings) -> Iterator[MissingSettings]:
@@ -83,29 +116,32 @@ def list_missing(wanted: ByService, present: ByService, changed: frozenset[str],
             yield MissingSettings(service, says, setting.remedy.replace("{service}", service))
 
 
-async def _read_settings(attach: Attach, options: Mapping[str, Any]) -> ByService:
-    """Return the settings of each service's first server that tells them."""
-    settings: ByService = {}
-    with contextlib.suppress(SplitbrainError):  # the containers have stopped meanwhile, or this machine cannot reach them
-        async with open_servers(attach, options, HasLiveSettings) as servers:
-            for service, target, access in servers:
-                assert isinstance(target, HasLiveSettings)
-                with contextlib.suppress(Exception):  # it is denied, or a look-alike of the product answers in another form
-                    settings[service] = settings.get(service) or await target.read_live_settings(access)
-    return settings
+async def _read_settings(attach: Attach, options: Mapping[str, Any]) -> Answers:
+    """Take the settings of each service's first server that tells some."""
+    told: ByService = {}
+    async with open_servers(attach, options, HasLiveSettings) as (servers, services):
+        for service, target, access in servers:
+            assert isinstance(target, HasLiveSettings)
+            with contextlib.suppress(Exception):  # it is denied, or a look-alike of the product answers in another form
+                told[service] = told.get(service) or await target.read_live_settings(access)
+    return Answers(told, sorted(services - told.keys()))
 
 
 @contextlib.asynccontextmanager
-async def open_servers(attach: Attach, options: Mapping[str, Any], protocol: type) -> AsyncIterator[list[Server]]:
-    """Yield the servers whose target follows a protocol. Each is logged into alone, since two services may have different passwords."""
+async def open_servers(attach: Attach, options: Mapping[str, Any], protocol: type) -> AsyncIterator[tuple[list[Server], set[str]]]:
+    """Yield the servers whose target follows a protocol, and all services with such a server, even if it has refused the login.
+
+    Each is logged into alone, since two services may have different passwords.
+    """
     async with open_project(attach) as project:
-        servers = []
+        servers, services = [], set()
         for system in detect_systems(project.seen):
             helpers = {node for helper in system.helpers for node in helper.instances if not system.instances[node].serves}
             for node in system.instances.keys() - helpers if isinstance(load_target_class(system.target), protocol) else ():
+                services.add(project.seen[node].service)
                 with contextlib.suppress(*SERVER_ERRORS):
                     servers.append(await _log_in(project, system, node, options, is_copy=attach.copy is not None))
-        yield sorted(servers, key=lambda server: server.access.node.label)
+        yield sorted(servers, key=lambda server: server.access.node.label), services
 
 
 async def _log_in(project: Project, system: DetectedSystem, name: str, options: Mapping[str, Any], is_copy: bool) -> Server:

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from splitbrain.harness.clusters.docker.attach import SERVICE
+from splitbrain.harness.clusters.docker.copies.binds import is_within
 from splitbrain.harness.clusters.docker.copies.settings_files import list_project_containers, read_copy_folders
 from splitbrain.harness.clusters.docker.copies.settings_writer import SettingsWriter
 from splitbrain.harness.clusters.docker.engine import Engine
@@ -102,6 +103,17 @@ def find_differences(
                 yield Difference(kind, original, own, names)
 
 
+def explain_unreadable(original: SettingsFolder, own: Sequence[SettingsFolder]) -> str:
+    """Return why a folder of the original cannot be compared with a container's `own`, or "".
+
+    That is no matter if the copy shows that its server keeps no settings there.
+    """
+    if not original.problem:
+        return next((folder.problem for folder in own if folder.problem), "")
+    has_settings_there = any(is_within(folder.path, original.path) or is_within(original.path, folder.path) for folder in own)
+    return original.problem if has_settings_there else ""
+
+
 class _Adoption:
     def __init__(self, engine: Engine, plan: Plan, copy: Copy, say: Say) -> None:
         self._engine, self._plan, self._copy, self._say = engine, plan, copy, say
@@ -110,9 +122,6 @@ class _Adoption:
         self.missing: list[MissingSettings] = []
 
     def run(self) -> None:
-        for folder in self._copy.original_folders:
-            if folder.problem:
-                self._note_unreadable(folder, folder.problem)
         differences, is_complete = self._compare()
         if differences or not is_complete:  # a replica may still be fetching its data folder
             await_servers(self._plan, self._copy)
@@ -125,7 +134,7 @@ class _Adoption:
 
     def _compare(self) -> tuple[list[Difference], bool]:
         """Return the differences, and whether the copy has all the folders of the original's running services."""
-        originals = [folder for folder in self._copy.original_folders if folder.files]
+        originals = self._copy.original_folders
         services = {folder.owner for folder in originals}
         listed = list_project_containers(self._engine, [self._copy.project])
         containers = [each for each in listed if each["State"] == "running" and each["Labels"][SERVICE] in services]
@@ -136,7 +145,7 @@ class _Adoption:
             for container in (each["Id"] for each in containers if each["Labels"][SERVICE] == original.owner):
                 own = folders.get((container, original.path), SettingsFolder(container, original.path))
                 is_complete &= all(kind.is_in(own.files) for kind in self._kinds if kind.is_in(original.files))
-                if problem := next((each.problem for each in folders.values() if each.owner == container and each.problem), ""):
+                if problem := explain_unreadable(original, [each for each in folders.values() if each.owner == container]):
                     self._note_unreadable(original, problem)
                 try:
                     differences += find_differences(self._kinds, original, own, self._chosen)
@@ -162,7 +171,7 @@ class _Adoption:
 
     async def _send(self, differences: Sequence[Difference]) -> None:
         """Send each cluster its newest file in the original, since a member may have been down when the settings were changed."""
-        async with open_servers(attach_to_copy(self._plan, self._copy), self._plan.target_options, HasStoredSettings) as servers:
+        async with open_servers(attach_to_copy(self._plan, self._copy), self._plan.target_options, HasStoredSettings) as (servers, _):
             served: set[str] = set()
             for difference in sorted(differences, key=lambda each: each.original.changed_at, reverse=True):
                 access = next((each.access for each in servers if each.service == difference.original.owner), None)

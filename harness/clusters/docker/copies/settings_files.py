@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import json
 import posixpath
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -25,6 +26,7 @@ from splitbrain.harness.core.protocols.original_settings import StoredSettings
 from splitbrain.harness.core.secret_search import Settings, register_settings
 
 Listed = Mapping[str, Any]  # an entry of the Engine's list of containers or volumes
+STORED_COMMAND = re.compile(r"""_command"?[ \t]*[=:]?[ \t]*('(?:[^'\\\n]|''|\\.)*'|"(?:[^"\\\n]|\\.)*")""")  # also in JSON
 
 
 class Place(NamedTuple):
@@ -60,8 +62,15 @@ def read_original_folders(engine: Engine, model: Model, blueprint: Blueprint, ki
         elif (volumes[place.source].get("Options") or {}).get("type") != "tmpfs":
             folders.append(SettingsFolder(place.owner, place.point, problem="mounting that volume could attach or change its device"))
     folders += read_folders(engine, blueprint.id, readable, kinds)
-    register_settings([Settings(files={posixpath.join(each.path, name): text for name, text in each.files.items()}) for each in folders])
+    register_settings(map(_describe_secrets, folders))
     return [folder for folder in folders if not folder.problem or folder.owner in blueprint.data_services]
+
+
+def _describe_secrets(folder: SettingsFolder) -> Settings:
+    """A server logs a command that has failed, as one that needs an outside host does in a copy. So commands count as private."""
+    commands = [[command] for text in folder.files.values() for command in STORED_COMMAND.findall(text)]
+    files = {posixpath.join(folder.path, name): text for name, text in folder.files.items()}
+    return Settings(files=files, commands=commands, public=frozenset())
 
 
 def _list_volumes(model: Model, name: str, containers: Sequence[Listed]) -> Iterator[Place]:

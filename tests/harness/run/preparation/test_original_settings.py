@@ -18,7 +18,7 @@ from splitbrain.harness.core.protocols.original_settings import LiveSetting
 from splitbrain.harness.core.rulings import decide
 from splitbrain.harness.run.preparation.chosen_settings import ChosenSettings
 from splitbrain.harness.run.preparation.live_settings import list_missing
-from splitbrain.harness.run.preparation.stored_settings import find_differences, list_kinds
+from splitbrain.harness.run.preparation.stored_settings import explain_unreadable, find_differences, list_kinds
 from splitbrain.targets.postgres.patroni_settings import build_patch
 
 NOTHING_CHOSEN = ChosenSettings()
@@ -63,6 +63,12 @@ def test_postgres_gets_each_file_and_its_includes_but_follows_its_own_primary():
     }
 
 
+def test_postgres_includes_what_the_original_includes_from_outside_its_folder():
+    main = "max_wal_size = 1GB\nfsync = on\ninclude_dir '/etc/tuning'\ninclude '../fast.conf'\n"
+    lines = adopt(FRESH | {"postgresql.conf": main}, FRESH)["postgresql.conf"].splitlines()
+    assert lines[1:] == ["fsync = 'on'", "include_dir = '/etc/tuning'", "include = '../fast.conf'"]
+
+
 @pytest.mark.parametrize(("method", "first"), [("md5", "host all all 10.0.0.0/8 md5"), ("trust", "host all all all trust")])
 def test_the_originals_login_rules_come_first_unless_the_copy_has_no_password(method, first):
     own = f"host all all all {method}"
@@ -95,6 +101,10 @@ def test_redis_gets_a_rewritten_file_but_keeps_its_login_and_role():
     original = {"redis.conf": 'appendonly no\nsave 60 1\nsave 5 9\nrequirepass "new"\nreplicaof 172.18.0.2 6379\n'}
     own = {"redis.conf": "appendonly yes\nrequirepass old\n"}
     assert adopt(original, own) == {"redis.conf": "requirepass old\nappendonly no\nsave 60 1\nsave 5 9\n"}
+
+
+def test_a_line_of_another_programs_file_never_becomes_a_name():
+    assert not compare({"redis-exporter.conf": "key=hunter2\n"}, {"redis-exporter.conf": ""})
 
 
 @pytest.mark.parametrize(("text", "is_seed"), [("replicaof main 6379\n", True), ("replicaof 172.18.0.2 6379\n", False), (SENTINEL, False)])
@@ -136,6 +146,12 @@ def test_the_search_reads_only_the_settings_of_a_data_folder(tmp_path):
     assert (found.folder, found.files, found.problem) == ("18/docker", {"main.conf": "caf\udce9"}, "")
     (data / "huge.conf").write_bytes(bytes(MAX_FILE_BYTES + 1))
     assert "huge.conf" in search_mount(str(tmp_path / "mount"), ["main.conf"], ["*.conf"])[0].problem
+
+
+@pytest.mark.parametrize(("own", "matters"), [([], False), (["/other"], False), (["/d"], True), (["/d/18/docker"], True)])
+def test_an_unreadable_volume_matters_only_if_such_a_server_keeps_settings_in_it(own, matters):
+    folders = [SettingsFolder("id", path, FRESH) for path in own]
+    assert explain_unreadable(SettingsFolder("db", "/d", problem="denied"), folders) == "denied" * matters
 
 
 ANONYMOUS = "a" * 64

@@ -55,7 +55,7 @@ def start_postgres(folder, script):
     return file
 
 
-@pytest.mark.promise("shares-nothing")
+@pytest.mark.promise(name="original-only-read")
 def test_a_running_postgres_gives_its_files_and_is_left_alone(folder):
     changes = ["alter system set fsync = off", "alter database postgres set synchronous_commit = off"]
     file = start_postgres(folder, "; ".join(f"{PSQL} '{change}'" for change in changes))
