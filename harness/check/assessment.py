@@ -23,13 +23,14 @@ from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.overload import describe_overload
 from splitbrain.harness.core.protocols.applying import APPLY
+from splitbrain.harness.core.rule_lists import apply_rules
 from splitbrain.harness.core.rulings import Decision, Doubt, Ruling, Waiver, assign_part, decide
 from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, AssessmentRecord, Part, locate_part, read_assessment
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import is_regular_file
-from splitbrain.harness.store.results import Results
+from splitbrain.harness.store.results import Results, note_failed_explanation
 
 FIRST_TRY = "(first try)"
 LIMITS = (EPISODES_UNDECIDED, GAP_ACCEPTED)  # the reasons of waivers that a verdict repeats
@@ -71,7 +72,6 @@ def judge_assessment(folder: Path, record: AssessmentRecord, parts: Mapping[str,
         own = parts.get(part.folder)
         if own is not None and _has_row(part, own):
             judged = _judge_part(record, part, own)
-            judged.row.risks = _list_risks(folder, record, judged.row, own)
             rows.append(judged.row)
             rulings += judged.rulings
         else:
@@ -86,7 +86,7 @@ def judge_assessment(folder: Path, record: AssessmentRecord, parts: Mapping[str,
         if judged.row.findings or judged.row.lost or judged.row.valid is not True:
             assessed.first_tries.append(judged.row)
     played = Played(record, rows, assessed.not_played)
-    rulings += [ruling for rule in ASSESSMENT_RULES for ruling in rule(played)]
+    rulings += apply_rules(ASSESSMENT_RULES, played)
 
     results = _combine(folder, record, [*rows, *assessed.first_tries], parts, assessed)
     results.assessment = [row for row in rows if row.failure != EPISODES]
@@ -97,6 +97,11 @@ def judge_assessment(folder: Path, record: AssessmentRecord, parts: Mapping[str,
     assessed.unused = [name for name in record.accepted if name not in found]
     results.valid = (decision := decide(results.rulings)).valid
     _add_reasons(results, record, decision, [*rows, *assessed.first_tries])
+    with note_failed_explanation("the search for risks", results):
+        for row in rows:
+            row.risks = _list_risks(folder, record, row, parts[row.part])
+    with note_failed_explanation("the summary of the overloads", results):
+        _join_overloads(results, folder, [*rows, *assessed.first_tries])
     return results
 
 
@@ -118,7 +123,6 @@ def _combine(
     results = _combine_parts(folder, ranked, parts)
     replaced = {part.folder for part in record.first_tries} - results.parts.keys()
     _add_side_effects(results, [own for name, own in parts.items() if name not in replaced])
-    _join_overloads(results, folder, rows)
     results.notes = [*record.notes, *results.notes]
     results.assessed = assessed
     assessed.leading = ranked[0].part if ranked else ""

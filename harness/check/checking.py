@@ -10,9 +10,10 @@ from splitbrain.harness.check.explaining import explain_results
 from splitbrain.harness.check.jobs.case import Case, CheckRequest, is_builtin_check, read_case
 from splitbrain.harness.check.jobs.checker_options import make_checker
 from splitbrain.harness.check.jobs.first_check import check_soonest
-from splitbrain.harness.check.rules.catalog import apply_rules
+from splitbrain.harness.check.rules import catalog
 from splitbrain.harness.check.safeguards.both_orders import confirm_by_times, sort_case
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
+from splitbrain.harness.core.rule_lists import apply_rules
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.assessment import find_leading_part
 from splitbrain.harness.store.kinds import ASSESSMENT, HISTORY_RUN, SCENARIO_RUN, identify_run
@@ -86,7 +87,7 @@ def _check_builtin(case: Case, request: CheckRequest) -> Results | None:
 def check_case(case: Case, request: CheckRequest) -> Results:
     """Run the checkers, apply the rules, decide, and only then explain the verdict."""
     evidence = collect_evidence(case, request)
-    rulings = apply_rules(evidence)
+    rulings = apply_rules(catalog.RULES, evidence)
     notes = [*case.history.notes, *([describe_route(case.history, evidence.verdicts)] if request.notes_route else ())]
     results = combine_verdicts(case.path, evidence.verdicts, case.context.expected, notes, rulings)
     results.seed = case.seed

@@ -48,7 +48,7 @@ def collect_evidence(case: Case, request: CheckRequest) -> Evidence:
     if context.is_run:
         from splitbrain.harness.check.rules.record_checks import add_record_checks
 
-        verdicts = add_record_checks(case, verdicts)
+        verdicts = add_record_checks(case, request, verdicts)
     return Evidence(case, request, deciding, verdicts)
 
 

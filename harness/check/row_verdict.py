@@ -18,6 +18,7 @@ from splitbrain.harness.check.assessed_row import (
 from splitbrain.harness.check.losses.write_account import NOT_READ
 from splitbrain.harness.core.durations import format_upper_bound
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
+from splitbrain.harness.core.rule_lists import apply_rules
 from splitbrain.harness.core.rulings import Doubt, Finding, Ruling, Scope, Waiver, assign_part, decide, is_voided_by, is_waived_by
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import CUT_SHORT, Reason
@@ -51,7 +52,7 @@ class JudgedRow(NamedTuple):
 def judge_row(played: Try) -> JudgedRow:
     """Return the row of a part that has results."""
     part, results = played.part, played.results
-    rulings = [*results.rulings, *(ruling for rule in ROW_RULES for ruling in rule(played))]
+    rulings = [*results.rulings, *apply_rules(ROW_RULES, played)]
     decision = decide(rulings)
     row = AssessedRow(part.service, part.failure, decision.valid, says=part.says, part=part.folder)
     add_figures(row, part, results)
@@ -109,7 +110,9 @@ def rule_on_completeness(played: Try) -> Iterator[Ruling]:
 def rule_on_losing_fault(played: Try) -> Iterator[Ruling]:
     """A power cut that finds no written file counts as idle, but a loss shows its effect."""
     results = played.results
-    has_lost = _has_found(results, LOST_WRITE) and any(cost.ops and cost.lost for cost in results.availability)
+    decision = decide(results.rulings)
+    is_loss_proved = any(ruling.reason.code == LOST_WRITE for ruling in (*decision.findings, *decision.waived))
+    has_lost = is_loss_proved and any(cost.ops and cost.lost for cost in results.availability)
     if has_lost and (idle := _select_doubts(results, lambda doubt: doubt.reason.code == NOT_TESTED)):
         yield Waiver("losing-fault", Reason("fault-had-effect", "the loss shows that the fault had an effect"), settles=idle)
 
@@ -119,7 +122,8 @@ def rule_on_broken_nodes(played: Try) -> Iterator[Ruling]:
     results = played.results
     broken = {anomaly.witness.get("node") for anomaly in results.anomalies if anomaly.type == NOT_RECOVERED}
     unread = {node for counts in results.at_end for node in counts.unread}
-    if _has_found(results, NOT_RECOVERED) and unread and unread <= broken and all(counts.nodes for counts in results.at_end):
+    is_each_write_read = all(counts.nodes and not counts.may_hide_loss for counts in results.at_end)
+    if _has_found(results, NOT_RECOVERED) and unread and unread <= broken and is_each_write_read:
         reason = Reason("broken-nodes-unread", "the final reads missed only nodes that did not recover")
         yield Waiver("broken-nodes", reason, settles=(Scope("coverage", NOT_READ.code),))
 
@@ -158,8 +162,10 @@ def _may_be_due_to_load(finding: Finding, played: Try) -> bool:
 
 
 def _select_doubts(results: Results, is_wanted: Callable[[Doubt], bool]) -> tuple[Scope, ...]:
-    doubts = [ruling for ruling in results.rulings if isinstance(ruling, Doubt) and is_wanted(ruling)]
-    return tuple(dict.fromkeys(Scope(doubt.rule, doubt.reason.code) for doubt in doubts))
+    """Return the scopes of the wanted doubts, except one that an unwanted doubt shares."""
+    doubts = [ruling for ruling in results.rulings if isinstance(ruling, Doubt)]
+    scopes = dict.fromkeys(Scope(doubt.rule, doubt.reason.code) for doubt in doubts)
+    return tuple(scope for scope in scopes if all(is_wanted(doubt) for doubt in doubts if scope.includes(doubt)))
 
 
 def _has_found(results: Results, type_: str) -> bool:

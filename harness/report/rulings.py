@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from splitbrain.harness.core.rulings import Decision, Doubt, Finding, Ruling, Waiver, decide, is_voided_by, is_waived_by
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report.summary import WIDTH, wrap_paragraph
 
 LABEL = "rulings"
-MAX_HEADLINE_CHARS = 160  # a finding's is the message of an anomaly
+MAX_TEXT_CHARS = 160  # a finding's is the message of an anomaly
 
 
-def format_rulings(rulings: Sequence[Ruling]) -> list[str]:
-    """Return a paragraph with an item for each ruling. A verdict without any, or of an earlier release, has none."""
+def format_rulings(rulings: Sequence[Ruling], part_names: Mapping[str, str] | None = None) -> list[str]:
+    """Return a paragraph with an item for each ruling, if there are any. `part_names` has what to call a part instead of its folder."""
     if not rulings:
         return []
     decision = decide(rulings)
     waivers = [ruling for ruling in rulings if isinstance(ruling, Waiver)]
-    items = [escape_line(f"{_describe_fate(ruling, decision, waivers)}: {_describe(ruling)}") for ruling in rulings]
+    items = [escape_line(f"{_describe_fate(ruling, decision, waivers)}: {_describe(ruling, part_names or {})}") for ruling in rulings]
     return ["", *wrap_paragraph(LABEL, "\n".join(items), WIDTH)]
 
 
@@ -39,10 +39,10 @@ def _name_rules(rulings: Iterable[Doubt | Waiver]) -> str:
     return ", ".join(dict.fromkeys(ruling.reason.code if isinstance(ruling, Doubt) else ruling.rule for ruling in rulings))
 
 
-def _describe(ruling: Ruling) -> str:
-    """Return a text such as `lost-write ×12 (set, in kill-all): ...`."""
+def _describe(ruling: Ruling, part_names: Mapping[str, str]) -> str:
+    """Return a text such as `lost-write ×12 (set, power-cut in db): ...`."""
     count = f" ×{ruling.count:,}" if isinstance(ruling, Finding) and ruling.count > 1 else ""
-    sources = [ruling.rule if ruling.rule != ruling.reason.code else "", f"in {ruling.part}" if ruling.part else ""]
+    sources = [ruling.rule if ruling.rule != ruling.reason.code else "", part_names.get(ruling.part, ruling.part)]
     source = f" ({', '.join(filter(None, sources))})" if any(sources) else ""
-    headline = textwrap.shorten(ruling.reason.headline, MAX_HEADLINE_CHARS, placeholder=" …")
-    return f"{ruling.reason.code}{count}{source}: {headline}"
+    text = ruling.reason.describe() if isinstance(ruling, Waiver) else ruling.reason.headline  # a waiver's detail says why
+    return f"{ruling.reason.code}{count}{source}: {textwrap.shorten(text, MAX_TEXT_CHARS, placeholder=' …')}"

@@ -5,12 +5,14 @@ Scripts and CI read this, so its fields are stable; they are documented in docs/
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import Any
 
 import msgspec
 
 from splitbrain.harness.core.checker_rulings import apply_decision, list_rulings
+from splitbrain.harness.core.errors import summarize_error
 from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.reach import Unreached
@@ -242,6 +244,15 @@ def _add_reasons(results: Results, decision: Decision, verdicts: Mapping[str, Ve
             results.notes.append(f"{name}: {verdict.reason}")
     refusals = [waiver.reason for waiver in waivers if not waiver.allows and not waiver.settles and decision.findings]
     results.set_reasons(*dict.fromkeys([*reasons, *refusals, *remarks]))
+
+
+@contextmanager
+def note_failed_explanation(title: str, results: Results) -> Iterator[None]:
+    """Turn an exception in a step that only explains the verdict into an item of `incomplete`."""
+    try:
+        yield
+    except Exception as error:
+        results.incomplete.append(f"{INCOMPLETE_PREFIX}{title} failed: {summarize_error(error)}")
 
 
 def make_error_results(path: str, error: str) -> Results:

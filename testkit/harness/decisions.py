@@ -3,8 +3,9 @@
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import Case, CheckRequest
 from splitbrain.harness.check.jobs.evidence import Evidence
-from splitbrain.harness.check.rules.catalog import RULE_FAILED, apply_rules
+from splitbrain.harness.check.rules.catalog import RULES
 from splitbrain.harness.core.checker_rulings import list_rulings
+from splitbrain.harness.core.rule_lists import RULE_FAILED, apply_rules
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import combine_verdicts
@@ -14,7 +15,7 @@ def decide_on(verdicts, events=(), *, history=None, context=None, checkers=None,
     """Return the results, without explanations. Without `context`, they are those of a run with these events."""
     context = context or CheckContext(events=list(events), is_run=True)
     case = Case("made-up", History([]) if history is None else history, [], context, **case_fields)
-    rulings = apply_rules(Evidence(case, CheckRequest(), checkers or {}, verdicts))
+    rulings = apply_rules(RULES, Evidence(case, CheckRequest(), checkers or {}, verdicts))
     assert not [ruling for ruling in rulings if ruling.rule == RULE_FAILED], rulings
     return combine_verdicts(case.path, verdicts, "", [], rulings)
 

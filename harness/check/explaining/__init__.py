@@ -6,8 +6,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.explaining import histories
 from splitbrain.harness.check.jobs.evidence import Evidence
-from splitbrain.harness.core.errors import summarize_error
-from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results
+from splitbrain.harness.store.results import Results, note_failed_explanation
 
 
 def explain_results(evidence: Evidence, decided: Results) -> Results:
@@ -19,10 +18,8 @@ def explain_results(evidence: Evidence, decided: Results) -> Results:
         explanations += runs.EXPLANATIONS
     draft = replace(decided, rulings=list(decided.rulings), broken=list(decided.broken))
     for explanation in explanations:
-        try:
+        with note_failed_explanation(explanation.title, draft):
             explanation.add(evidence, draft)
-        except Exception as error:
-            draft.incomplete.append(f"{INCOMPLETE_PREFIX}{explanation.title} failed: {summarize_error(error)}")
     if decided.valid is False:  # its summary shows no notes
         draft.warnings += evidence.case.history.interpretations
     draft.notes += draft.incomplete

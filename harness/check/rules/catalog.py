@@ -1,4 +1,4 @@
-"""Lists the rules for one run or history, and applies them.
+"""Lists the rules for one run or history.
 
 A rule takes the `Evidence` and returns findings, doubts and waivers. It sees no other rule's output, so the order of the list only affects
 the order in which reasons are shown. The checkers' own findings and doubts need no rule: see `core/checker_rulings.py`.
@@ -12,7 +12,6 @@ from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.check.rules.cut_short import doubt_early_end
 from splitbrain.harness.check.rules.discarded_data import doubt_after_change, doubt_after_discard, doubt_dropped_data
 from splitbrain.harness.check.rules.gaps import doubt_gaps
-from splitbrain.harness.check.rules.lost_keys import find_lost_keys
 from splitbrain.harness.check.rules.max_loss import apply_loss_limit
 from splitbrain.harness.check.rules.missing_settings import doubt_missing_settings
 from splitbrain.harness.check.rules.nothing_observed import doubt_without_observations
@@ -20,13 +19,9 @@ from splitbrain.harness.check.rules.stray_load import doubt_stray_load
 from splitbrain.harness.check.rules.tracing_harm import doubt_harmful_tracing, doubt_lost_tracer
 from splitbrain.harness.check.rules.unfinished_steps import doubt_unfinished_change, doubt_unfinished_recreation
 from splitbrain.harness.check.rules.unsettled_file import doubt_missing_fields, doubt_uncertain_init
-from splitbrain.harness.core.errors import summarize_error
-from splitbrain.harness.core.rulings import Doubt, Ruling
-from splitbrain.harness.core.verdict import Reason
+from splitbrain.harness.core.rulings import Ruling
 
 Rule = Callable[[Evidence], Iterable[Ruling]]
-RULE_FAILED = "rule-failed"
-RULE_FAILED_HINT = "unless the run's files are damaged, this is a bug in Splitbrain; please report it with them"
 
 RULES: list[Rule] = [
     doubt_early_end,
@@ -43,22 +38,5 @@ RULES: list[Rule] = [
     doubt_uncertain_init,
     doubt_without_observations,
     doubt_gaps,
-    find_lost_keys,
     apply_loss_limit,
 ]
-
-
-def apply_rules(evidence: Evidence) -> list[Ruling]:
-    """Return the rulings of all rules. One that raises counts as a doubt, and as nothing else."""
-    rulings: list[Ruling] = []
-    for rule in RULES:
-        try:
-            rulings += list(rule(evidence))
-        except Exception as error:
-            rulings.append(Doubt(RULE_FAILED, describe_failed_rule(rule.__name__, error)))
-    return rulings
-
-
-def describe_failed_rule(name: str, error: Exception) -> Reason:
-    """Return the reason of the doubt that a rule leaves if it raises."""
-    return Reason(RULE_FAILED, f"the rule {name} failed", summarize_error(error), RULE_FAILED_HINT)

@@ -5,19 +5,22 @@ from __future__ import annotations
 import json
 
 from splitbrain.harness.check.assessment_gaps import CANNOT_PLAY, GAP_ACCEPTED
+from splitbrain.harness.core.rule_lists import RULE_FAILED
 from splitbrain.harness.core.rulings import Doubt, Waiver, decide
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.untested import GAP_CODES
 
+GAP_REASONS = (*GAP_CODES.values(), CANNOT_PLAY, RULE_FAILED)  # a rule that has failed may have missed a gap
+
 
 def list_gaps(results: Results) -> list[Doubt]:
     """Return those that the user has not accepted. Only a row can have the gaps of its own copy, and it then says so itself."""
-    return [doubt for doubt in decide(results.rulings).doubts if not doubt.part and doubt.reason.code in (*GAP_CODES.values(), CANNOT_PLAY)]
+    return [doubt for doubt in decide(results.rulings).doubts if not doubt.part and doubt.reason.code in GAP_REASONS]
 
 
 def list_gap_lines(results: Results) -> list[str]:
     """Return the line of --accept for each store or member among them."""
-    names = [doubt.rule for doubt in list_gaps(results) if doubt.reason.code != CANNOT_PLAY]
+    names = [doubt.rule for doubt in list_gaps(results) if doubt.reason.code in GAP_CODES.values()]
     return [f'accept.{json.dumps(name, ensure_ascii=False)} = "YOUR REASON"' for name in names]
 
 

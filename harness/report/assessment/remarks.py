@@ -7,6 +7,7 @@ import re
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import reduce
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -120,7 +121,7 @@ def describe_advice(results: Results) -> Iterator[Part]:
     hints += [doubt.reason.hint for doubt in list_gaps(results)]
     yield NEXT_STEP_LABEL, list(dict.fromkeys(hints))
     yield COPY_LABEL, _collect_standing(results, COPY_LABEL)[:1]
-    if lines := [*(line for row in failed for line in list_accept_lines(row, results.parts[row.part])), *list_gap_lines(results)]:
+    if lines := [*list_accept_lines(results, failed), *list_gap_lines(results)]:
         yield ACCEPT_LABEL, [*lines, *ACCEPT_HINT.splitlines()]
 
 
@@ -305,20 +306,26 @@ def _quote_command(command: str) -> str:
     return shlex.join(words) if words[:2] == ["splitbrain", "run"] else ""
 
 
-def list_accept_lines(row: AssessedRow, own: Results) -> Iterator[str]:
-    """Yield the line that accepts each finding that fails the row."""
-    for finding in row.findings:
-        if finding.fails:
-            bound = _suggest_bound(finding, row, own)
-            value = f'{{ reason = "YOUR REASON", {bound} }}' if bound else '"YOUR REASON"'
-            yield f"accept.{json.dumps(finding.name, ensure_ascii=False)} = {value}"
+def list_accept_lines(results: Results, rows: Sequence[AssessedRow]) -> Iterator[str]:
+    """Yield the line that accepts each finding that fails these rows. A row and its first try share it, since TOML allows a key once."""
+    for name in dict.fromkeys(finding.name for row in rows for finding in row.findings if finding.fails):
+        tries = [(finding, row) for row in list_played(results) for finding in row.findings if finding.name == name]
+        bounds = [_suggest_bound(finding, row, results.parts[row.part]) for finding, row in tries]
+        bound = max(filter(None, bounds)).text if all(bounds) else ""
+        value = f'{{ reason = "YOUR REASON", {bound} }}' if bound else '"YOUR REASON"'
+        yield f"accept.{json.dumps(name, ensure_ascii=False)} = {value}"
 
 
-def _suggest_bound(finding: RowFinding, row: AssessedRow, own: Results) -> str:
-    """Return a bound that this run keeps, or "" if the finding's size depends only on the load."""
+class _Bound(NamedTuple):
+    size: float
+    text: str
+
+
+def _suggest_bound(finding: RowFinding, row: AssessedRow, own: Results) -> _Bound | None:
+    """Return a bound that this run keeps, or None if the finding's size depends only on the load."""
     is_lost_everywhere = not any(counts.on_some_nodes for counts in own.at_end)
     if finding.type == LOST_WRITE and row.loss_s is not None and is_lost_everywhere:
-        return f'max_loss = "{widen_bound(row.loss_s)}s"'
+        return _Bound(row.loss_s, f'max_loss = "{widen_bound(row.loss_s)}s"')
     if finding.type in OUTAGE_TYPES and (down_s := measure_longest_outage(own)) is not None:
-        return f'max_outage = "{widen_bound(down_s)}s"'
-    return f"max_count = {finding.count}" if finding.type == NOT_RECOVERED else ""
+        return _Bound(down_s, f'max_outage = "{widen_bound(down_s)}s"')
+    return _Bound(finding.count, f"max_count = {finding.count}") if finding.type == NOT_RECOVERED else None

@@ -95,7 +95,14 @@ class AssessmentReport(RunReport):
             lines += failed
         for label, text in escape_parts([("notes", self.results.notes)]):
             lines += ["", *summary.wrap_paragraph(label, text, summary.WIDTH)]
-        return [*lines, *format_rulings(self.results.rulings)]
+        return [*lines, *format_rulings(self.results.rulings, self._name_parts())]
+
+    def _name_parts(self) -> dict[str, str]:
+        """Return what the list of rulings calls each part. A first try that has nothing to show keeps its folder."""
+        assessed = get_assessed(self.results)
+        names = {row.part: f"{row.failure} in {row.service}" for row in list_played(self.results)}
+        names |= {part.folder: f"{part.failure} in {part.service}" for part in assessed.not_played if part.folder}
+        return names | {row.part: f"first try of {names[row.part]}" for row in assessed.first_tries}
 
     def format_title(self, row: AssessedRow) -> str:
         """Return the rule above a part's own verdict."""
@@ -150,7 +157,7 @@ class AssessmentReport(RunReport):
             ("not accepted", [finding.exceeds for finding in row.findings]),
             ("known risk", [risk.describe() for risk in row.risks]),
             ("cure", [cure.describe() for cure in row.cures]),
-            (remarks.ACCEPT_LABEL, list(remarks.list_accept_lines(row, own))),
+            (remarks.ACCEPT_LABEL, list(remarks.list_accept_lines(self.results, [row]))),
             ("path", [own.path]),
         ]
         lines = [line for label, text in escape_parts(extra) for line in summary.wrap_paragraph(label, text, summary.WIDTH)]

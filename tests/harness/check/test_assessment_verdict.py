@@ -8,7 +8,7 @@ import pytest
 from splitbrain.harness.check import assessment_rules, row_verdict
 from splitbrain.harness.check.assessment import judge_assessment
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.rulings import ALL, Doubt, Finding, decide
+from splitbrain.harness.core.rulings import ALL, Doubt, Finding, Scope, Waiver, decide
 from splitbrain.harness.core.verdict import Anomaly, Reason
 from splitbrain.harness.recording.accepted import load_accepted
 from splitbrain.harness.report.kinds import make_report
@@ -324,3 +324,76 @@ def test_the_order_of_the_rules_changes_no_verdict(weak, seed):
             assert judge_all() == before
         finally:
             rules[:] = original
+
+
+def fail(*arguments):
+    raise KeyError("it broke")
+
+
+@pytest.mark.parametrize(("module", "name"), [(row_verdict, "ROW_RULES"), (assessment_rules, "ASSESSMENT_RULES")])
+def test_a_rule_that_raises_passes_nothing_and_hides_no_finding(weak, module, name):
+    rules = getattr(module, name)
+    rules.insert(0, fail)
+    try:
+        assert judge(weak).valid is False
+        keep(weak, "primary-kill")
+        results = judge(weak)
+    finally:
+        rules.remove(fail)
+    assert results.valid == "unknown" and "it broke" in results.reason
+    shown = dict(make_report(results).list_parts())
+    assert "the rule fail failed" in shown.get("undecided", shown["UNKNOWN"]) and "to accept" not in shown
+
+
+@pytest.mark.parametrize("name", ["list_open_risks", "describe_overload"])
+def test_an_explanation_that_raises_changes_no_verdict(weak, monkeypatch, name):
+    keep(weak, "primary-kill")
+    monkeypatch.setattr(f"{judge_assessment.__module__}.{name}", fail)
+    results = judge(weak)
+    assert results.valid is True and "it broke" in make_report(results).format()
+
+
+@pytest.mark.parametrize("losses", [[(5, 6), (5, 10)], [(5, 10), (5, 6)], [(0, 6), (5, 6)]])
+def test_one_printed_line_accepts_the_losses_of_both_tries(tmp_path, losses):
+    assessment = SimulatedAssessment(tmp_path)
+    for lost in losses:
+        assessment.play("primary-isolation", lost=lost, takeover_s=3)
+    first = assessment.record.parts.pop(0)
+    first.set_aside, assessment.record.first_tries = "it was busy", [first]
+    assert judge(assessment, get_accept_lines(judge(assessment))).valid is True
+
+
+def test_a_replay_leaves_the_doubt_about_a_loss_whose_twin_was_about_an_outage(weak):
+    own = set_first_try(weak, "primary-isolation")
+    own.rulings.append(Finding("availability", Reason("outage-too-long", "it was down")))
+    for finding in decide(own.rulings).findings:
+        own.rulings.append(Doubt("data-discarded", Reason("data-discarded", f"{finding.rule} proves nothing"), (Scope(finding.rule),)))
+    assert judge(weak).valid == "unknown"
+
+
+def test_an_accepted_broken_node_excuses_no_writes_that_nobody_read(weak):
+    own = keep(weak, "primary-kill")
+    own.valid, own.broken, own.counts = False, ["not-recovered"], {"not-recovered": 1}
+    own.anomalies = [Anomaly("not-recovered", "n3 is down", witness={"node": "n3"})]
+    own.at_end[0].unread, own.at_end[0].nodes = ["n3"], ["n1", "n2"]
+    add_rulings(own).rulings.append(Doubt("coverage", Reason("no-final-read", "no final read succeeded on n3")))
+    lines = get_accept_lines(judge(weak))
+    assert judge(weak, lines).valid is True
+    own.at_end[0].undecided, own.at_end[0].doubts = 5, [Reason("no-final-read", "only n3 has their keys")]
+    assert judge(weak, lines).valid == "unknown"
+
+
+def test_a_loss_within_its_limit_also_shows_that_its_fault_had_an_effect(weak):
+    own = keep(weak, "primary-isolation")
+    own.rulings += [
+        Waiver("max-loss", Reason("loss-accepted", "within 9 s"), (ALL,)),
+        Doubt("coverage", Reason("fault-not-tested", "idle")),
+    ]
+    own.valid = "unknown"
+    assert judge(weak).valid is True
+
+
+def test_the_details_name_each_ruling_by_its_row(weak):
+    set_first_try(weak, "primary-isolation")
+    rulings = " ".join(make_report(judge(weak, f'{ISOLATION} = "ticket 7"')).format(in_full=True).rpartition("  rulings ")[2].split())
+    assert "first try" in rulings and "ticket 7" in rulings and "parts/" not in rulings

@@ -15,6 +15,7 @@ from splitbrain.harness.check.rules import catalog, record_checks
 from splitbrain.harness.core.protocols.copies import MISSING_SETTINGS
 from splitbrain.harness.core.protocols.points import TRACED
 from splitbrain.harness.core.protocols.recreation import RECREATION_DOUBT
+from splitbrain.harness.core.rule_lists import RULE_FAILED
 from splitbrain.harness.core.rulings import ALL, Waiver, decide
 from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.store.logs import STAMP_LENGTH
@@ -160,4 +161,4 @@ def test_a_check_of_the_record_that_raises_passes_nothing(samples, check, monkey
     valid_run = next(each for each in samples if each.case.context.is_run and check(each).valid is True)
     monkeypatch.setitem(record_checks.RECORD_CHECKS, "stays-down", fail)
     results = check(collect_evidence(valid_run.case, valid_run.request))
-    assert (results.valid, [reason.code for reason in results.reasons][:1]) == ("unknown", [catalog.RULE_FAILED])
+    assert (results.valid, [reason.code for reason in results.reasons][:1]) == ("unknown", [RULE_FAILED])

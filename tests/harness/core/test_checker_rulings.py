@@ -102,7 +102,7 @@ def test_the_details_say_what_became_of_each_ruling():
         "finding stands: doubled ×3 (set): one doubled",
         "waiver applies: loss-accepted (limit): that loss is within the limit",
         "doubt stands: unfair (disk): the disk was taken away",
-        "waiver covers nothing: accepted (accept, in kill): it is known",
+        "waiver covers nothing: accepted (accept, kill): it is known",
     ]
     assert make_report(results).format_details()[-len(listed) :] == listed
     results.rulings = []  # as an earlier release has stored them
