@@ -56,7 +56,7 @@ class HostedContainer(msgspec.Struct, frozen=True, omit_defaults=True):
     is_front      it is a proxy or an application on that route
     depends_on    the services that Compose starts before it, except optional ones
     is_in_deploy  its file has `deploy.restart_policy`, which overrides `restart`
-    uses_store    it is a proxy or an application that depends on the tested system; None if that was not recorded
+    uses_store    it is a proxy or an application that depends on the tested system
     """
 
     service: str
@@ -66,12 +66,12 @@ class HostedContainer(msgspec.Struct, frozen=True, omit_defaults=True):
     is_front: bool = False
     depends_on: tuple[str, ...] = ()
     is_in_deploy: bool = False
-    uses_store: bool | None = None
+    uses_store: bool = False
 
     @property
     def is_essential(self) -> bool:
-        """Whether the project needs it for its own sake. Where its use of the store is unknown, a policy says so."""
-        return self.is_tested or (self.policy.is_set if self.uses_store is None else self.uses_store)
+        """Whether the project needs it for its own sake. Who gives it a policy says so too."""
+        return self.is_tested or self.uses_store or self.policy.is_set
 
 
 class Host(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -83,8 +83,13 @@ class Host(msgspec.Struct, frozen=True, omit_defaults=True):
     containers: dict[str, HostedContainer] = {}
     fails_at_power_cut: bool = False
 
+    @property
+    def has_policies(self) -> bool:
+        """Whether the project asks Docker to restart anything."""
+        return any(container.policy.is_set for container in self.containers.values())
+
     def list_needed(self) -> list[str]:
-        """Return the containers that are tested or use the tested system, and all that these depend on."""
+        """Return the containers that are tested, use the tested system or have a policy, and all that these depend on."""
         return self.add_dependencies(name for name, container in self.containers.items() if container.is_essential)
 
     def add_dependencies(self, names: Iterable[str]) -> list[str]:

@@ -38,7 +38,8 @@ class SimulatedRestarter:
         return {}
 
     async def start_by_hand(self, token: str, names: Sequence[str]) -> None:
-        self._world.note_left_down([self._servers[name].name for name in names])
+        if self._policy.is_set:
+            self._world.note_left_down([self._servers[name].name for name in names])
         self._start(token, names)
 
     def _start(self, token: str, names: Sequence[str]) -> None:

@@ -48,7 +48,7 @@ class Truth(msgspec.Struct):
     stuck      the nodes that will never serve again
     read_ages  for each answered read but the samples: how long before it the oldest write that it missed was acknowledged, or 0.
                Lost writes do not count
-    left_down  the nodes that no restart policy started after a reboot
+    left_down  the nodes whose restart policy did not start them after a reboot
     crashed    the nodes in which a process crashed without a fault
     """
 

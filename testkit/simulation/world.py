@@ -57,7 +57,7 @@ class World:
         return max([0.0, *(sent - write.at for write in missed if write.key == key)])
 
     def note_left_down(self, nodes: list[str]) -> None:
-        """Record that these nodes had to be started by hand."""
+        """Record that these nodes had to be started by hand, although they have a restart policy."""
         self._truth.left_down += nodes
 
     def note_crash(self, node: str) -> None:

@@ -136,11 +136,11 @@ def test_a_dependency_of_an_application_is_needed_and_a_bystander_is_not():
     assert [warning.partition(",")[0] for warning in results.warnings] == ["a reboot leaves admin down"]
 
 
-def test_without_any_policy_it_is_a_finding_too_and_the_database_is_started_first():
+def test_without_any_policy_it_is_a_cost_and_the_database_is_started_first():
     engine = play(app=Program(NONE), db=Program(NONE, ready_s=0.05))
     results = judge(engine)
     assert (engine.booted, engine.by_hand) == ([], {"db": False, "app": True})
-    assert (results.valid, results.stays_down, results.left_down, len(results.fixes)) == (False, True, ["app", "db"], 1)
+    assert (results.valid, results.stays_down, len(results.cures), results.fixes) == (True, True, 1, [])
 
 
 def test_an_application_without_a_policy_is_needed():
@@ -149,11 +149,11 @@ def test_an_application_without_a_policy_is_needed():
     assert [fix.change.settings for fix in results.fixes] == [("app=unless-stopped",)]
 
 
-def test_a_weaker_policy_never_gives_a_better_verdict():
-    ladder, names = (NONE, THRICE, ALWAYS), ("db", "app", "exporter")
-    for ranks in itertools.product(range(len(ladder)), repeat=len(names)):
-        programs = {name: Program(ladder[rank], code=0) for name, rank in zip(names, ranks, strict=True)}
-        assert judge(play(**programs)).valid is (programs["db"].policy == programs["app"].policy == ALWAYS)
+def test_a_project_with_any_policy_passes_only_if_all_that_it_needs_comes_back():
+    for db, app, exporter in itertools.product((NONE, THRICE, ALWAYS), repeat=3):
+        engine = play(db=Program(db, code=0), app=Program(app, code=0), exporter=Program(exporter, code=0))
+        has_not_asked = db == app == exporter == NONE
+        assert judge(engine).valid is (has_not_asked or (db == app == ALWAYS and exporter != THRICE))
 
 
 def test_a_stored_run_that_does_not_say_who_uses_the_store_keeps_its_finding():
@@ -190,7 +190,7 @@ def test_new_addresses_are_named_if_nothing_else_explains_a_broken_system():
 
 
 def test_new_addresses_are_named_beside_a_missing_policy():
-    engine = play(db=Program(NONE))
+    engine = play(db=Program(NONE), exporter=Program(ALWAYS))
     engine.events[0]["moved"] = ["db"]
     assert [fix.mechanism for fix in judge(engine).fixes] == ["restart-policy"]
     results = Results(1, "", False, broken=[STAYS_DOWN, "not-recovered"])

@@ -1,4 +1,4 @@
-"""A row says what Docker alone would have started. A server that stays down is a cost after a crash, and a finding after a reboot."""
+"""A row says what Docker alone would have started. A missing policy is a cost, and one that does not do its job is a finding."""
 
 import pytest
 
@@ -18,11 +18,10 @@ def play_rows(folder, store, rows, *words):
     return assess(folder, store, "--nemesis", f"assess,{rows}", *words)
 
 
-def test_without_any_policy_the_server_stays_down_and_only_the_reboot_fails(tmp_path):
+def test_without_any_policy_the_server_stays_down_and_passes(tmp_path):
     assessment = play_rows(tmp_path, WITHOUT_POLICY, "primary-stop,primary-kill,primary-crash,reboot,power-cut")
-    assert [failure for failure, row in assessment.rows.items() if row.valid is not True] == ["reboot"]
-    assert [fix.action for fix in assessment.get_part("reboot").results.fixes] == [CURE]
-    for failure in ("primary-kill", "power-cut"):
+    assert assessment.exit_code == 0
+    for failure in ("primary-kill", "reboot", "power-cut"):
         row = assessment.rows[failure]
         assert (row.stays_down, row.left_down, [cure.action for cure in row.cures]) == (True, [SERVER], [CURE])
     assert (assessment.results.stays_down, assessment.results.left_down) == (True, [SERVER])
@@ -31,9 +30,8 @@ def test_without_any_policy_the_server_stays_down_and_only_the_reboot_fails(tmp_
     assert "by hand" in assessment.printed
 
 
-@pytest.mark.parametrize("limit", [(), ("--max-outage", "1h")])
-def test_an_outage_without_an_end_exceeds_any_limit(tmp_path, limit):
-    row = play_rows(tmp_path, WITHOUT_POLICY, "reboot", *limit).rows["reboot"]
+def test_an_outage_without_an_end_exceeds_any_limit(tmp_path):
+    row = play_rows(tmp_path, WITHOUT_POLICY, "reboot", "--max-outage", "1h").rows["reboot"]
     assert (row.valid, [finding.type for finding in row.findings]) == (False, ["stays-down"])
 
 
@@ -75,5 +73,5 @@ def test_the_finding_does_not_stop_the_episodes(tmp_path):
 )
 def test_the_cure_costs_more_where_a_quick_restart_could_empty_the_replicas(tmp_path, monkeypatch, nodes, mechanism, is_cautioned):
     monkeypatch.setattr(target, "UNSYNCED", sb.Risk((mechanism,), "writes stay in memory", "Set syncs"))
-    (cure,) = play_rows(tmp_path, Store(nodes=nodes, restart="no", syncs=False), "primary-kill").rows["primary-kill"].cures
+    (cure,) = play_rows(tmp_path, Store(nodes=nodes, restart="no", syncs=False), "reboot").rows["reboot"].cures
     assert (cure.cost != COST) is is_cautioned

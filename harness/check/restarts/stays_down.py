@@ -1,7 +1,7 @@
 """Judges a reboot: `stays-down` is a needed service that Docker alone did not bring back.
 
-`Host.list_needed` says which services are needed. Neither that nor the verdict depends on the policies of other services, so removing a
-policy never improves a verdict.
+A project that has restart policies has asked to come back, so there it is an anomaly. One without any has not. It only pays a cost, which
+fails under --max-outage, since that outage would never end. `Host.list_needed` says which services are needed.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def check_reboots(context: CheckContext) -> dict[str, Verdict]:
     if not boots:
         return {}
     absences = list(_list_absences(boots))
-    failing = {each.service: each for each in absences if each.is_certain}
+    failing = {each.service: each for each in absences if each.is_certain and (each.host.has_policies or context.max_outage)}
     if failing:
         anomalies = [_make_anomaly(absence) for absence in failing.values()]
         reason = Reason(STAYS_DOWN, f"Docker would leave {', '.join(failing)} down after a reboot")
@@ -63,7 +63,7 @@ def check_reboots(context: CheckContext) -> dict[str, Verdict]:
 
 
 def explain_reboots(results: Results, context: CheckContext) -> None:
-    """Add what the reboots left down to the results, with the fix."""
+    """Add what the reboots left down to the results, with a fix if that is a finding, and otherwise with a cure."""
     boots = _read_boots(context.events)
     results.warnings += dict.fromkeys(_describe_unneeded(boots))
     _explain_moves(results, boots, context.events)
@@ -73,7 +73,9 @@ def explain_reboots(results: Results, context: CheckContext) -> None:
         return
     host = absences[0].host
     note_left_down(results, host, [absence.container for absence in absences if absence.host is host], context.servers)
-    if fix := suggest_policy(host, context.events, _join_causes(absences)):
+    if STAYS_DOWN not in results.broken:
+        add_cure(results, host, context.events)
+    elif fix := suggest_policy(host, context.events, _join_causes(absences)):
         results.fixes.append(fix)
 
 
@@ -85,10 +87,7 @@ def _explain_escapes(results: Results, boots: Sequence[Boot], events: Events) ->
 
 def _describe_escapes(boots: Sequence[Boot]) -> Iterator[str]:
     for boot in boots:
-        needed = boot.host.list_needed()
         for name, policy in boot.retried.items():
-            if name not in needed:
-                continue
             (service,) = boot.host.name_services([name])
             yield f"{service} needed {policy.retries} of its {format_count(policy.max_retries, 'retry', 'retries')} after the reboot"
 
@@ -161,6 +160,8 @@ def _describe_clean_exit(services: Sequence[str], when: str) -> str:
 
 def _make_anomaly(absence: Absence) -> Anomaly:
     message = f"{absence.service} stays down after a reboot: {absence.cause}"
+    if not absence.host.has_policies:
+        message += ", so the outage would outlast any --max-outage"
     return Anomaly(STAYS_DOWN, message, witness={"service": absence.service, "says": absence.cause})
 
 
@@ -168,17 +169,8 @@ def _describe_unneeded(boots: Sequence[Boot]) -> Iterator[str]:
     """Yield a warning for the services that stay down without being needed. The user may need them all the same."""
     for boot in boots:
         needed = boot.host.list_needed()
-        unneeded = {name: absentee for name, absentee in boot.absent.items() if name not in needed}
-        if services := boot.host.name_services(name for name, absentee in unneeded.items() if _lacks_policy(absentee)):
+        if services := boot.host.name_services(name for name in boot.absent if name not in needed):
             yield f"a reboot leaves {', '.join(services)} down, for lack of a restart policy"
-        for name, absentee in unneeded.items():
-            if not _lacks_policy(absentee):
-                (service,) = boot.host.name_services([name])
-                yield f"{service} was not up after a reboot: {_describe_cause(boot.host, service, absentee)}"
-
-
-def _lacks_policy(absentee: Absentee) -> bool:
-    return absentee.fate is Fate.NOT_STARTED and not absentee.policy.is_set
 
 
 def _explain_moves(results: Results, boots: Sequence[Boot], events: Events) -> None:

@@ -46,6 +46,10 @@ def test_an_optional_dependency_is_not_needed(read_host):
     assert read_host({"db": {}, "app": app, "queue": {}, "tracer": {}}).list_needed() == ["db", "app", "queue"]
 
 
+def test_a_service_with_a_policy_is_needed_even_if_it_does_not_use_the_store(read_host):
+    assert read_host({"db": {}, "blog": {"restart": "on-failure"}}).list_needed() == ["db", "blog"]
+
+
 def test_a_job_is_left_out_with_its_policy(read_host):
     app = {"depends_on": {"migration": {"condition": "service_completed_successfully"}}}
     host = read_host({"db": {}, "app": app, "migration": {"restart": "on-failure"}, "seed": {"restart": "always"}}, jobs=("seed",))
@@ -65,7 +69,7 @@ def test_a_job_is_left_out_with_its_policy(read_host):
     ],
 )
 def test_what_depends_on_the_store_is_needed_with_its_front(read_host, settings, facts):
-    services = {"db": {}, "app": settings, "nginx": {"depends_on": {"app": {}}}, "blog": {"restart": "always"}}
+    services = {"db": {}, "app": settings, "nginx": {"depends_on": {"app": {}}}, "blog": {}}
     assert read_host(services, app=facts).list_needed() == ["db", "app", "nginx"]
 
 
@@ -73,7 +77,7 @@ def test_what_depends_on_the_store_is_needed_with_its_front(read_host, settings,
     ("settings", "facts"),
     [
         ({}, {"image": "prometheuscommunity/postgres-exporter"}),
-        ({"restart": "on-failure"}, {"image": "mongo-express"}),
+        ({}, {"image": "mongo-express"}),
         ({}, {"image": "prodrigestivill/postgres-backup-local"}),
         ({}, {"processes": (("sleep", "infinity"),), "ports": ()}),
         ({"restart": "no"}, {"processes": (("python", "seed.py"),), "ports": ()}),
