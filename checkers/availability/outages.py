@@ -28,11 +28,13 @@ import numpy as np
 from splitbrain.checkers.availability.requests import Ints, Requests
 from splitbrain.checkers.availability.silences import confirm_silences
 from splitbrain.checkers.availability.spans import SECOND, Span, intersect_spans, join_spans, measure_within, subtract_spans
-from splitbrain.checkers.availability.usual_refusals import UsualRefusals
+from splitbrain.checkers.availability.usual_refusals import MAX_CHANCE, UsualRefusals
 
 MIN_OUTAGE_NS = SECOND // 4
 USUAL_LATENCIES = 3  # an outage must also be this many times as long as a usual request, which matters for slow clients
 MAX_PAUSE_NS = SECOND
+# A slow load meets few refusals even in a long outage. It also has few occasions for bad luck.
+LONG_GAP_NS, MAX_CHANCE_OF_LONG_GAP = SECOND, 1e-3
 NEIGHBOURING_GAPS = 2  # a gap is compared with the requests within this many of its lengths
 
 
@@ -197,7 +199,10 @@ class Service:
         requests = self.requests
         asked = self.select_pending(span)
         unanswered = requests.drop_answered(asked)
-        unanswered = np.setdiff1d(unanswered, self.usual_refusals.select_coincidences(unanswered[~requests.is_served[unanswered]]))
+        max_chance = MAX_CHANCE if span.end - span.start < LONG_GAP_NS else MAX_CHANCE_OF_LONG_GAP
+        unanswered = np.setdiff1d(
+            unanswered, self.usual_refusals.select_coincidences(unanswered[~requests.is_served[unanswered]], max_chance)
+        )
         answers = np.setdiff1d(asked, unanswered)
         refused = unanswered[~requests.is_served[unanswered] & ~np.isin(requests.f[unanswered], requests.f[answers])]
         answered_at = requests.end[answers]

@@ -5,6 +5,7 @@ before the first fault. That is what a dead shard looks like, but also what lost
 an outage may be too long by its whole length: it is reported, and can make a verdict unknown, but never invalid.
 
 Refusals with an error that the healthy system gave too are counted apart from the others, so that frequent "busy" answers hide no shard.
+An error that it never gave has no usual share at all.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ import numpy as np
 from splitbrain.checkers.availability.outages import MAX_PAUSE_NS, Measured, Service
 from splitbrain.checkers.availability.requests import Ints, KeyUses
 from splitbrain.checkers.availability.spans import join_spans
-from splitbrain.checkers.availability.usual_refusals import MIN_OCCURRENCES, list_error_kinds
+from splitbrain.checkers.availability.usual_refusals import MIN_OCCURRENCES, drop_warm_up, list_error_kinds
 
 MIN_FAILURES = 10
 MAX_SILENCE_NS = 2 * MAX_PAUSE_NS
@@ -27,6 +28,7 @@ SAMPLED_USES = 1000
 HEALTHY_DEVIATIONS, SERIES_DEVIATIONS = 2.0, 3.0
 # Conflicts and "busy" answers also vary with the load and the machine, so their odds must have grown by at least this factor.
 USUAL_DRIFT = 2.0
+MIN_VARIED_ERRORS = 3  # a healthy system that gave this many errors only once words each refusal anew
 MAX_SETBACK = 4  # a series is over once it has had this many refusals fewer than a raised share would give
 
 
@@ -53,24 +55,29 @@ def _list_excessive_refusals(service: Service) -> Ints:
     requests = service.requests
     refusals = _list_refusals_between_successes(service)
     trials = np.union1d(service.served, refusals)
-    healthy_count = int((requests.end[trials] < service.observation.first_fault).sum())
-    is_healthy = requests.end[refusals] < service.observation.first_fault
-    errors = list_error_kinds(requests, refusals)
-    healthy_errors = Counter(error for error, is_early in zip(errors, is_healthy, strict=True) if is_early)
-    # The errors that the healthy system gave only once show how often it gives one that it has not given before.
-    is_usual = np.array([healthy_errors[error] >= MIN_OCCURRENCES for error in errors], np.bool_)
+    healthy = trials[requests.end[trials] < service.observation.first_fault]
+    is_healthy = np.isin(refusals, healthy)
+    healthy_errors = Counter(list_error_kinds(requests, drop_warm_up(requests, refusals[is_healthy], healthy)))
+    usual = {error for error, count in healthy_errors.items() if count >= MIN_OCCURRENCES}
+    rare = healthy_errors.keys() - usual
+
+    later = refusals[~is_healthy]
+    errors = list_error_kinds(requests, later)
+    new = set(errors) - healthy_errors.keys()
+    if len(rare) >= MIN_VARIED_ERRORS:
+        rare, new = rare | new, set()
+
     found = [refusals[:0]]
-    for is_counted, drift in ((is_usual, USUAL_DRIFT), (~is_usual, 1.0)):
-        _, share = _bound_share(int((is_counted & is_healthy).sum()), healthy_count, HEALTHY_DEVIATIONS)
+    for group, drift in ((usual, USUAL_DRIFT), (rare, 1.0), (new, 1.0)):
+        count = sum(healthy_errors[error] for error in group)
+        share = _bound_share(count, len(healthy), HEALTHY_DEVIATIONS)[1] if count else 0.0
         usual_share = drift * share / (drift * share + 1 - share)
-        found += _find_raised_series(service, refusals[is_counted & ~is_healthy], trials, usual_share)
+        found += _find_raised_series(service, later[np.array([error in group for error in errors], np.bool_)], trials, usual_share)
     return np.concatenate(found)
 
 
 def _bound_share(count: int, total: int, deviations: float) -> tuple[float, float]:
-    """Return the least and the greatest probability that fit `count` of `total`: Wilson's interval. Without a sample, both are 0."""
-    if not total:
-        return 0.0, 0.0
+    """Return the least and the greatest probability that fit `count` of `total`: Wilson's interval."""
     middle = count + deviations**2 / 2
     radius = deviations * math.sqrt(count * (total - count) / total + deviations**2 / 4)
     return (middle - radius) / (total + deviations**2), (middle + radius) / (total + deviations**2)

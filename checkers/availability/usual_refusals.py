@@ -2,13 +2,15 @@
 
 A *sporadic* refusal is a quick one, by a node that served the request before it. So a follower that refuses all writes gives none. An error
 is *usual* if it was given sporadically before the first fault, on several occasions: refusals with no success between them are one
-occasion, however long that outage lasts. Errors are compared without the words that vary, such as addresses.
+occasion, however long that outage lasts. An error that ceased soon after the start of the load belongs to the warm-up, and is not usual.
+Errors are compared without the words that vary, such as addresses.
 """
 
 from __future__ import annotations
 
 import math
 from collections import Counter
+from itertools import compress
 
 import numpy as np
 
@@ -17,11 +19,21 @@ from splitbrain.harness.core.followers import generalize_refusal
 
 MAX_CHANCE = 1e-6  # refusals in a row that are less likely than this are no coincidence
 MIN_OCCURRENCES = 2
+WARM_UP_SHARE = 0.2  # of the requests before the first fault
 
 
 def list_error_kinds(requests: Requests, unserved: Ints) -> list[str]:
     """Return the errors of these requests, without the words that vary."""
     return [generalize_refusal(error or "") for error in requests.list_errors(unserved)]
+
+
+def drop_warm_up(requests: Requests, refusals: Ints, healthy: Ints) -> Ints:
+    """Return the refusals, all among the `healthy` requests, whose error was still given after the first few of those requests."""
+    errors = list_error_kinds(requests, refusals)
+    is_late = np.searchsorted(healthy, refusals) >= WARM_UP_SHARE * len(healthy)
+    lasting = set(compress(errors, is_late))
+    kept: Ints = refusals[np.array([error in lasting for error in errors], np.bool_)]
+    return kept
 
 
 class UsualRefusals:
@@ -33,7 +45,7 @@ class UsualRefusals:
         by_node = asked[np.argsort(requests.node[asked], kind="stable")]
         earlier, later = by_node[:-1], by_node[1:]
         after_success = later[requests.is_served[earlier] & (requests.node[earlier] == requests.node[later])]
-        sporadic = self._select_quick(after_success[~requests.is_served[after_success]])
+        sporadic = drop_warm_up(requests, self._select_quick(after_success[~requests.is_served[after_success]]), asked)
         errors = list_error_kinds(requests, sporadic)
         successes_before = np.searchsorted(asked[requests.is_served[asked]], sporadic).tolist()
         occasions = Counter(error for error, _ in set(zip(errors, successes_before, strict=True)))
@@ -44,7 +56,7 @@ class UsualRefusals:
         quick: Ints = unserved[(requests.done[unserved] >= 0) & (requests.end[unserved] - requests.start[unserved] < self._quick_ns)]
         return quick
 
-    def select_coincidences(self, unserved: Ints) -> Ints:
+    def select_coincidences(self, unserved: Ints, max_chance: float = MAX_CHANCE) -> Ints:
         """Of requests that failed in a row, return those that are bad luck. Their nodes gave only usual refusals, and not too many."""
         if not self._rates:
             return unserved[:0]
@@ -52,7 +64,7 @@ class UsualRefusals:
         quick = self._select_quick(unserved)
         rates = np.array([self._rates.get(error, 0.0) for error in list_error_kinds(self._requests, quick)])
         usual = quick[rates > 0]
-        if math.prod(rates[rates > 0].tolist()) <= MAX_CHANCE:
+        if math.prod(rates[rates > 0].tolist()) <= max_chance:
             return unserved[:0]
         troubled_nodes = nodes[np.setdiff1d(unserved, usual)]
         coincidences: Ints = usual[~np.isin(nodes[usual], troubled_nodes)]

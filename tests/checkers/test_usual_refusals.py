@@ -85,3 +85,23 @@ def test_an_outage_is_said_to_have_no_successes_only_if_it_had_none():
     every, _ = check(write_new_keys, 0, 0, trouble=REFUSE)
     assert "other writes succeeded" in some.reason and "none succeeded" not in some.reason
     assert "none succeeded" in every.reason
+
+
+@pytest.mark.parametrize(("busy_at", "trouble"), [((), REFUSE), ((0.3,), BUSY), ((0.3, 0.6), BUSY), ((3.0,), REFUSE)])
+def test_neither_a_warm_up_nor_another_error_hides_a_small_dead_shard(busy_at, trouble):
+    def write_to_sixteen_shards(at, node, f, value):
+        if due and at >= due[0]:
+            del due[0]
+            return BUSY
+        return trouble if at >= FAULT_S and value["key"] % 16 == 0 else None
+
+    due = list(busy_at)
+    run = SimulatedRun(SECONDS).inject("kill", FAULT_S, HEALED_S, nodes=["n1"]).add_load(write_to_sixteen_shards, 20, write_new_keys)
+    assert Availability().check(*run.finish()).valid == "unknown"
+
+
+@pytest.mark.parametrize(("busy_share", "rate"), [(0.3, 5), (0.4, 10)])
+def test_a_slow_load_sees_a_total_outage_with_the_usual_error(busy_share, rate):
+    for seed in SEEDS:
+        _, row = check(write_new_keys, seed, busy_share, rate, trouble=BUSY, until_s=7)
+        assert measure_down_s(row) == pytest.approx(2, abs=0.7), seed
