@@ -29,6 +29,7 @@ class CausalChainWorkload(Workload):
     title: ClassVar[str] = "a client moves between nodes and must see its earlier operations on each; causal"
     read_only: ClassVar[frozenset[str]] = frozenset({"read", "read-init"})
     model: ClassVar[str] = "causal"
+    keeps_processes: ClassVar[bool] = True
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:

@@ -36,7 +36,7 @@ class LockWorkload(Workload):
     options: ClassVar[Mapping[str, Option]] = {"use": Option(False, "holders also increment a protected counter, to detect lost updates")}
     read_only: ClassVar[frozenset[str]] = frozenset({"holds"})
     model: ClassVar[str] = "linearizable"
-    has_holders: ClassVar[bool] = True
+    keeps_processes: ClassVar[bool] = True
 
     def __init__(self, context: WorkloadContext) -> None:
         super().__init__(context)

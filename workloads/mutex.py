@@ -33,7 +33,7 @@ class MutexWorkload(Workload):
     title: ClassVar[str] = "locks that only their holder releases: never two holders"
     options: ClassVar[Mapping[str, Option]] = {"ops": Option(60, "operations per lock before a new lock is used")}
     model: ClassVar[str] = "linearizable"
-    has_holders: ClassVar[bool] = True
+    keeps_processes: ClassVar[bool] = True
 
     def __init__(self, context: WorkloadContext) -> None:
         super().__init__(context)

@@ -136,7 +136,8 @@ class RegisterWorkload(Workload):
         ops = max_ops - Dice(seed).below(max(1, max_ops // 2))  # different lengths, so that groups do not change keys at the same time
         scripts = self._assign_scripts(number, ops)
         readers = self._count_readers()
-        rules = _KeySettings(seed, self.cas, self.group, readers, tuple(self.context.nodes), scripts, self.create, self.lasting)
+        nodes, has_sessions = tuple(self.context.nodes), self.context.consistency in WEAKER_CHECKERS
+        rules = _KeySettings(seed, self.cas, self.group, readers, nodes, scripts, self.create, self.lasting, has_sessions)
         return _KeyLoad(rules, ops)
 
     def _assign_scripts(self, number: int, ops: int) -> tuple[str, ...]:
@@ -274,7 +275,7 @@ class _KeySettings(NamedTuple):
 
     The first `readers` threads of a `group` read, and the others write; if `readers` is 0, all do both. `cast`, if given, overrides that
     with a script for each thread. `may_defer_writes` is set if other keys are written meanwhile: an outage of writes is measured only
-    while some are tried.
+    while some are tried. With `has_sessions` the model is about each process's own order, so no reader may change its node unasked.
     """
 
     seed: int
@@ -285,6 +286,7 @@ class _KeySettings(NamedTuple):
     cast: tuple[str, ...] = ()
     create: bool = False
     may_defer_writes: bool = False
+    has_sessions: bool = False
 
 
 class _KeyLoad(Generator):
@@ -335,7 +337,7 @@ class _KeyLoad(Generator):
             f, value = self._choose_change()
             op = Op(-1, ctx.time, process, INVOKE, f, value, None, node)
             return op, _KeyLoad(rules, self.left - 1, self.written + 1, self.reads, self.crashed, self.recent, played, self.in_doubt)
-        if not rules.cast and rules.readers < len(rules.nodes):
+        if not rules.cast and not rules.has_sessions and rules.readers < len(rules.nodes):
             # readers of a whole group are on different nodes; if there are fewer readers than nodes, they rotate
             node = rules.nodes[self.reads % len(rules.nodes)]
         op = Op(-1, ctx.time, process, INVOKE, "read", None, None, node)

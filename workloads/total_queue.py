@@ -100,7 +100,7 @@ class AckQueueWorkload(TotalQueueWorkload):
     }
     read_only: ClassVar[frozenset[str]] = frozenset({"dequeue"})
     acks: ClassVar[bool] = True
-    has_holders: ClassVar[bool] = True
+    keeps_processes: ClassVar[bool] = True
 
     def __init__(self, context: WorkloadContext) -> None:
         super().__init__(context)

@@ -48,6 +48,7 @@ class WatchWorkload(Workload):
     read_only: ClassVar[frozenset[str]] = frozenset({"watch"})
     streams: ClassVar[frozenset[str]] = read_only
     model: ClassVar[str] = "linearizable"
+    keeps_processes: ClassVar[bool] = True
 
     def __init__(self, context: WorkloadContext) -> None:
         super().__init__(context)

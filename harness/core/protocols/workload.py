@@ -64,7 +64,7 @@ class Workload:
     model      the strongest consistency model that it can check, and the default of --consistency
 
     With `may_reconnect`, a client holds nothing between two operations, such as a lock or a position. So the run may replace it then.
-    With `has_holders`, a process holds something, such as a lock, so it goes on if its client gets to another server.
+    With `keeps_processes`, a process goes on if its client gets to another server: it holds a lock, or such moves are what is tested.
     Keys that begin with `sparse_prefix` are used only now and then, so failures on one of them are not taken for an outage of that key.
     With `has_readers`, some threads only read. The run may then hold the writes briefly after an outage, so that reads come first.
     """
@@ -77,7 +77,7 @@ class Workload:
     grows: ClassVar[bool] = False
     model: ClassVar[str] = "linearizable"
     may_reconnect: ClassVar[bool] = False
-    has_holders: ClassVar[bool] = False
+    keeps_processes: ClassVar[bool] = False
     sparse_prefix: str = ""
     has_readers: bool = False
 

@@ -15,7 +15,7 @@ def has_roaming_processes(workload: Workload) -> bool:
     """Return whether the workload's processes go on across nodes and connections. A user's own workload names nodes on purpose."""
     if not type(workload).__module__.startswith(BUILTIN_WORKLOAD_PREFIX):
         return True
-    return workload.has_holders or any(workload.context.options.get(name) for name in HOPPING_OPTIONS)
+    return workload.keeps_processes or any(workload.context.options.get(name) for name in HOPPING_OPTIONS)
 
 
 class Session:

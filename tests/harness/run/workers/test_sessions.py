@@ -15,6 +15,7 @@ from splitbrain.harness.run.clients.leader_routes import LeaderRoutes
 from splitbrain.harness.run.workers.client_worker import ClientWorker
 from splitbrain.harness.run.workers.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
+from splitbrain.workloads.causal_chain import CausalChainWorkload
 from splitbrain.workloads.mutex import MutexWorkload
 from splitbrain.workloads.register import RegisterWorkload
 
@@ -111,3 +112,24 @@ async def test_the_holder_of_a_lock_goes_on_after_it_has_reconnected(tmp_path):
     lock = {"key": "k", "value": None}
     ops = await play(tmp_path, [worker], [{"f": f, "value": lock} for f in ("acquire", "release")], lambda op: worker.reconnect())
     assert [op.process for op in ops] == [0, 0]
+
+
+class AnyNodeClient(Client):
+    """Every node serves its writes."""
+
+    def write(self, key, value, ext=None): ...
+
+
+async def test_a_causal_chain_is_one_session_on_all_nodes(tmp_path):
+    workload = make_workload(CausalChainWorkload)
+    ops = await play(tmp_path, [ClientWorker(workload, AnyNodeClient, "n1")], gen.limit(5, workload.load()))
+    assert ({op.process for op in ops}, {op.node for op in ops}) == ({0}, set(NODES))
+
+
+@pytest.mark.parametrize("clients", [2, 3, 5])
+@pytest.mark.parametrize("model", ["sequential", "causal", "monotonic-reads"])
+async def test_few_readers_still_have_sessions_to_check(tmp_path, model, clients):
+    workload = RegisterWorkload(WorkloadContext(NODES, clients, "", {}, model, 1))
+    workers = [ClientWorker(workload, AnyNodeClient, node) for node in (NODES * 2)[:clients]]
+    ops = await play(tmp_path, workers, gen.limit(40, workload.load()))
+    assert {op.process for op in ops} == set(range(clients))
