@@ -42,3 +42,11 @@ def parse_cell(cell: str) -> Any:
     if cell[0] in ":\"'" and (KEYWORD.fullmatch(cell) or STRING.fullmatch(cell)):
         return parse_element(cell)
     return parse_number(cell)
+
+
+def parse_message(cell: str) -> Any:
+    """Return the value of an error's cell. It is compared with no other, so what only begins like a list is text: [Errno 111] refused."""
+    try:
+        return parse_cell(cell)
+    except ValueError:
+        return cell

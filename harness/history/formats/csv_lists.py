@@ -25,6 +25,7 @@ _LETTER = r"""[^\s,;:"\[\](){}\\^]"""
 STRING = re.compile(_STRING, re.DOTALL)
 KEYWORD = re.compile(rf":(?::|{_LETTER})+")
 _BIG_NUMBER = re.compile(r"-?(?:0|[1-9]\d*)(?:N|(?:\.\d+)?M)", re.ASCII)  # Clojure's
+_WHOLE_FLOAT = re.compile(r"-?(?:0|[1-9]\d{0,14})\.", re.ASCII)  # NumPy's
 _HUGE = re.compile(r"-?\d+(?:\.\d+)?[eE]\+?\d+", re.ASCII)
 _CLOSERS = {"[": "]", "(": ")", "{": "}", "#{": "}"}
 _SEPARATOR = re.compile(r"[ \t\r\n]*+(,|:(?=\s)|(?<!\s):|)[ \t\r\n]*+")
@@ -66,6 +67,8 @@ def parse_element(text: str) -> Any:
         return None
     if text.lower() in BOOLEANS:
         return BOOLEANS[text.lower()]
+    if _WHOLE_FLOAT.fullmatch(text):
+        return int(text[:-1])
     return parse_atom("atom", text.encode(), 0) if _BIG_NUMBER.fullmatch(text) else _parse_finite(text)
 
 

@@ -20,7 +20,7 @@ from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.core.util.text_encoding import check_utf8
 from splitbrain.harness.history.arrays.reading import read_translated, require_kernels
-from splitbrain.harness.history.formats.csv_cells import NULL_WORDS, IncompleteRowError, parse_cell
+from splitbrain.harness.history.formats.csv_cells import NULL_WORDS, IncompleteRowError, parse_cell, parse_message
 from splitbrain.harness.history.formats.csv_columns import (
     AmbiguousCellError,
     find_text_cells,
@@ -450,7 +450,9 @@ def _parse_row(cells: dict[str, Any], marks: Mapping[str, Marks]) -> RawOp:
     for name, cell in cells.items():
         if name in _NUMBER_COLUMNS and not cell.isalnum() and cell[-1:].isdigit():
             cells[name] = cell = remove_formatting(cell, marks[name])
-        if name not in _TEXT_COLUMNS:
+        if name == "error":
+            cells[name] = parse_message(cell)
+        elif name not in _TEXT_COLUMNS:
             cells[name] = parse_cell(cell)
         elif not cell or (name not in ("type", "f") and cell.lower() in NULL_WORDS):
             cells[name] = None

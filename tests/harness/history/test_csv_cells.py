@@ -50,6 +50,7 @@ def test_cells_stay_text(tmp_path, cells):
         (["[0.10000000000000000001, 9007199254740993.0]"], [["0.10000000000000000001", 9007199254740993]]),
         (["{1:2}", "{'a' : None}", "{:a 1, :b :c}", "{}"], [{"1": 2}, {"a": None}, {"a": 1, "b": "c"}, {}]),
         (["[[:r :x nil] [:w 1 2N]]", '[["r", "y", null]]'], [[["r", "x", None], ["w", 1, 2]], [["r", "y", None]]]),
+        (["[1. 2.5]", "[-3.  0.]"], [[1, 2.5], [-3, 0]]),
         (["1.250E+03", "2.5E+00", "\u22123"], [1250, 2.5, -3]),
         (["'nil'", "'NULL'", "'a '", "'[INFO] up'", "'1000000000000000000'"], ["nil", "NULL", "a ", "[INFO] up", "1000000000000000000"]),
     ],
@@ -153,3 +154,9 @@ def test_a_last_row_without_a_newline_is_not_dropped_for_a_whole_cell(tmp_path, 
     (tmp_path / "h.csv").write_text(f"process,type,f,value\n0,invoke,read,\n0,ok,read,{cell}")
     with pytest.raises(HistoryError, match="line 3"):
         read_history(tmp_path / "h.csv")
+
+
+@pytest.mark.parametrize("error", ["[Errno 111] Connection refused", "(psycopg2.OperationalError) closed", "[no leader, try again]"])
+def test_an_error_that_only_begins_like_a_list_is_text(tmp_path, error):
+    (tmp_path / "h.csv").write_text(f'process,type,f,value,error\n0,invoke,write,1,\n0,fail,write,1,"{error}"\n')
+    assert read_history(tmp_path / "h.csv").ops[-1].error == error

@@ -41,3 +41,8 @@ def test_a_limit_on_a_duration_needs_a_certain_unit(tmp_path, name):
 @pytest.mark.parametrize("name", CERTAIN_CLOCKS)
 def test_a_certain_unit_shows_the_stale_read(tmp_path, name):
     assert check_path(write_table(tmp_path, CERTAIN_CLOCKS[name]), BOUNDED).valid is False
+
+
+def test_a_short_history_in_whole_nanoseconds_is_no_spreadsheet(tmp_path):
+    path = write_table(tmp_path, lambda seconds: 46_027 * 10**9 + seconds * 50_000_000)
+    assert check_path(path, BOUNDED).valid is False
