@@ -13,9 +13,9 @@ import msgspec
 from splitbrain.harness.clusters.attached import redis_config
 from splitbrain.harness.clusters.attached.nats_config import read_nats_config
 from splitbrain.harness.clusters.attached.rabbitmq_config import is_rabbitmq_node, read_rabbitmq_config
-from splitbrain.harness.core.protocols.containers import SHELL_SCRIPT_FLAG, Container, find_option_value
+from splitbrain.harness.core.protocols.containers import Container, find_option_value
 from splitbrain.harness.core.secret_search import MAX_FILE_BYTES, SECRETS_FOLDER, Settings
-from splitbrain.harness.core.util.shell_words import find_file_assignments, list_read_files
+from splitbrain.harness.core.util.shell_words import SHELL_SCRIPT_FLAG, find_file_assignments, list_read_files
 
 FILE_SUFFIX, MAX_SECRET_BYTES = "_FILE", 1000  # a larger file is not a user name or password
 PATH_OR_PASSWORD_VAR = "MYSQL_ROOT_PASSWORD"  # Oracle's image reads the file of that name, if there is one

@@ -7,7 +7,6 @@ any name. These types are plain data, so that detection can be tested with recor
 from __future__ import annotations
 
 import os.path
-import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from enum import IntEnum
@@ -17,11 +16,10 @@ import msgspec
 
 from splitbrain.harness.core.coordination import Coordination
 from splitbrain.harness.core.util.emulators import strip_emulator
-from splitbrain.harness.core.util.shell_words import expand_variables, split_script
+from splitbrain.harness.core.util.shell_words import SHELL_SCRIPT_FLAG, expand_variables, split_script
 
 DEFAULT_FAULTS = ("partition", "pause", "kill")  # what a survey usually suggests
 RECENT_START_S = 300.0  # a server that has been silent for longer since its start is not waited for
-SHELL_SCRIPT_FLAG = re.compile(r"-[a-z]*c")  # the option before a shell's script: -c, -ec, -lc
 
 
 class Launch(NamedTuple):

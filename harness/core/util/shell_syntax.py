@@ -19,10 +19,12 @@ SUBSTITUTION = "command_substitution"
 EXPANSION = "expansion"  # ${...}; a $NAME is left in the plain text
 # These belong to one word, whatever they contain.
 UNDIVIDED = ("string", "raw_string", "ansi_c_string", "arithmetic_expansion", "process_substitution", "array", SUBSTITUTION, EXPANSION)
-IGNORED = ("comment", "heredoc_body", "heredoc_end")
+HERE_DOCUMENT = "heredoc_body"
+IGNORED = ("comment", HERE_DOCUMENT, "heredoc_end")
 ENDS = ("\n", ";", ";;", ";&", ";;&", "&", "&&", "|", "|&", "||", "(", ")")
 REDIRECTIONS = ("<", ">", ">>", ">|", "<&", ">&", "&>", "&>>", "<&-", ">&-", "<<", "<<-", "<<<")
 SYNTAX = (*UNDIVIDED, *IGNORED, *ENDS, *REDIRECTIONS)
+LABEL_FIELDS = {"case_item": "value", "function_definition": "name"}
 PLAIN = re.compile(r"(?P<continuation>\\\n)|(?P<line_end>\n)|(?:\\.|[^\s\\])+")
 
 
@@ -46,7 +48,7 @@ class Token(NamedTuple):
 
 
 def parse_script(script: str) -> Node:
-    """Return the syntax tree. Its positions count characters; take a node's text with `get_text`."""
+    """Return the syntax tree. Its positions count characters."""
     from tree_sitter import Parser
 
     return Parser(_load_grammar()).parse(script.encode("ascii", "replace")).root_node
@@ -60,9 +62,9 @@ def _load_grammar() -> Language:
     return Language(tree_sitter_bash.language())
 
 
-def get_text(node: Node, script: str) -> str:
-    """Return the part of the script that a node spans."""
-    return script[node.start_byte : node.end_byte]
+def list_texts(script: str, node_type: str) -> list[str]:
+    """Return the parts of the script that the nodes of this type span."""
+    return [script[node.start_byte : node.end_byte] for node in walk_tree(parse_script(script)) if node.type == node_type]
 
 
 def walk_tree(top: Node, undivided: tuple[str, ...] = ()) -> Iterator[Node]:
@@ -120,9 +122,16 @@ def _continues(last: Token, kind: Kind, gap: str) -> bool:
 def list_calls(script: str) -> list[list[Token]]:
     """Return the words of each simple command. Those within `$(...)` are a part of a word, and no calls of their own."""
     calls: list[list[Token]] = [[]]
+    labels = _locate_labels(script)
     for token in list_tokens(script):
-        if token.kind == "word":
+        if token.kind == "word" and token.start not in labels:
             calls[-1].append(token)
         elif token.kind == "end":
             calls.append([])
     return [call for call in calls if call]
+
+
+def _locate_labels(script: str) -> set[int]:
+    """Return where the patterns of `case` and the names of defined functions begin. They stand where a program would, but run none."""
+    owners = (node for node in walk_tree(parse_script(script)) if node.type in LABEL_FIELDS)
+    return {label.start_byte for node in owners for label in node.children_by_field_name(LABEL_FIELDS[node.type])}

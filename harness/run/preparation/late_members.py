@@ -10,12 +10,12 @@ import msgspec
 from splitbrain.harness.clusters.attached.data_folders import is_within
 from splitbrain.harness.clusters.detection import find_proxy_program
 from splitbrain.harness.core.protocols.cluster import ExcludedContainer
-from splitbrain.harness.core.protocols.containers import SHELL_SCRIPT_FLAG, Container
+from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.launchers import is_idle, name_program, strip_launchers
-from splitbrain.harness.core.util.shell_words import split_calls
+from splitbrain.harness.core.util.shell_words import SHELL_SCRIPT_FLAG, split_calls
 
 # These run before their server does. A run that began then would leave that server out, or would find only Patroni's etcd.
 SERVER_STARTERS = frozenset({"patroni", "pg_autoctl", "repmgr", "stolon-keeper", "initdb", "pg_basebackup"})

@@ -53,6 +53,8 @@ def test_random_scripts_give_the_same_calls_as_in_bash(tmp_path):
         ("cat <<E >conf\nredis-server\nE\nb", [["cat"], ["b"]]),
         ("a $(b; c $(d)) e", [["a", "$(b; c $(d))", "e"]]),
         ("if a; then b; fi", [["if", "a"], ["then", "b"], ["fi"]]),
+        ("case $1 in\npostgres|x) a;;\nesac", [["case", "$1", "in"], ["a"], ["esac"]]),
+        ("postgres() { a; }", [["{", "a"], ["}"]]),
         ("a 'open", [["a", "'open"]]),
         ("", []),
     ],
@@ -69,3 +71,36 @@ def test_only_files_that_the_shell_would_read_are_listed():
     script = "export A=\"$(cat $DIR/a)\"; b '$(cat quoted)' $(< c) # $(cat comment)"
     assert list_read_files(script, {"DIR": "/run"}) == ["/run/a", "c"]
     assert find_file_assignments(script, {"DIR": "/run"}) == {"A": "/run/a"}
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "exec env A=$(cat /a) b",
+        'export "A=$(cat /a)"; b',
+        "su redis -c 'export A=$(cat /a); b'",
+        'gosu redis sh -ec "A=$(cat /a) b"',
+    ],
+)
+def test_a_secret_is_found_however_it_is_assigned(script):
+    assert (list_read_files(script, {}), find_file_assignments(script, {})) == (["/a"], {"A": "/a"})
+
+
+@pytest.mark.parametrize(("word", "value"), [('${B:-"x y"}', "x y"), ('"${B:-$(cat /a)}"', SECRET), ("${A:-$(cat /a)}", "va")])
+def test_a_default_is_expanded_too(word, value):
+    assert split_script(f"f {word}", {"A": "va"}, {"/a": SECRET}) == ["f", value]
+
+
+def test_the_words_of_a_here_document_follow_those_of_the_commands():
+    assert split_script("a <<E\nserver $A:5432\nE\nb", {"A": "db"}, {})[-4:] == ["b", ";", "server", "db:5432"]
+
+
+@pytest.mark.parametrize(
+    ("script", "words"),
+    [
+        ('f ${A:+--requirepass "${A}"} ${B:+--masterauth "$B"}', ["f", "--requirepass", "v a"]),
+        ('FLAGS=(\n  --requirepass "$A"\n)', ["--requirepass", "v a", ";"]),
+    ],
+)
+def test_optional_flags_and_arrays_are_divided_into_words(script, words):
+    assert split_script(script, {"A": "v a"}, {}) == words
