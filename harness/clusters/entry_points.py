@@ -79,7 +79,7 @@ def select_entry_nodes(
     """Return the nodes that `--via` names. Raise UsageError if there are none."""
     if matches := resolve_name(via.name, list_node_aliases(nodes)):
         return [match.key for match in matches]
-    for name, why, aliases, _ in left_out:
+    for name, why, aliases, *_ in left_out:
         if normalize_name(via.name) in map(normalize_name, (name, *aliases)):
             hint = "it must be running, and --service, --containers or --label must select it too"
             raise UsageError(f"--via {via.name} is not a node of this run: {name} ({why})", UNTOUCHED, hint)

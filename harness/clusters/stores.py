@@ -34,8 +34,10 @@ COORDINATORS = ("etcd", "zookeeper", "consul")  # a cluster keeps only its metad
 OPERATORS_TOOL = re.compile(
     r"\b(loki|tempo|mimir|thanos|alertmanager|pushgateway|promtail|alloy|telegraf|chronograf|victoria ?metrics|graphite|statsd|zipkin|otel"
     r"|kibana|logstash|fluentd|fluent bit|(file|metric)beat|graylog|netdata|cadvisor|uptime kuma|dozzle|flower|pghero|clamav"
-    r"|portainer|watchtower|traefik|caddy|nginx|certbot|acme companion|maildev|mailcatcher|backups?|cloudbeaver|dbgate|redis insight)\b"
+    r"|portainer|watchtower|certbot|acme companion|cloudbeaver|dbgate|redis insight|cerebro|sqlpad|elasticvue|gatus"
+    r"|maildev|mailcatcher|mailcrab|smtp dev|inbucket|greenmail|(pg)?backups?|pgbackrest|pgbackweb|barman|restic|duplicati|ofelia)\b"
 )
+WEB_PROXY = re.compile(r"\b(traefik|caddy|nginx)\b")
 FEEDER = re.compile(r"telegraf|logstash|fluent|(file|metric)beat|graylog|jaeger|zipkin|otel|statsd")  # these fill a database
 # Words in the path of files that an application only keeps or serves.
 PLAIN_FILES = re.compile(
@@ -45,11 +47,24 @@ BOOKKEEPING = re.compile(r"^/(run|var/lib/(rpm|nginx))\b|(\b|_)cache\b|celerybea
 
 
 def is_operators_tool(name: str, image: str = "") -> bool:
-    """Return whether the name of a service or a program, or its image, is that of a tool that holds no data of the project."""
+    """Return whether the name of a service or a program, or its image, is that of a tool or a proxy, which holds no data of the project."""
+    return is_side_tool(name, image) or WEB_PROXY.search(_split_words(_describe_names(name, image))) is not None
+
+
+def is_side_tool(name: str, image: str = "") -> bool:
+    """Return whether it is that of a tool which serves no user of the project, such as a monitor, an admin UI or a backup."""
+    text = _describe_names(name, image)
+    return bool(TOOLS.search(text) or OPERATORS_TOOL.search(_split_words(text)))
+
+
+def _describe_names(name: str, image: str) -> str:
     repository = re.sub(r"(:[^/]*)?(@.*)?$", "", image)
     is_named_after_project = "/" not in repository and repository.endswith(name)  # as are the images that Compose builds
-    text = (name if is_named_after_project else f"{name} {repository}").lower()
-    return bool(TOOLS.search(text) or OPERATORS_TOOL.search(re.sub(r"[^a-z]+", " ", text)))
+    return (name if is_named_after_project else f"{name} {repository}").lower()
+
+
+def _split_words(text: str) -> str:
+    return re.sub(r"[^a-z]+", " ", text)
 
 
 class StoreFinder:

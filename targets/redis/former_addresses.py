@@ -1,7 +1,8 @@
 """Finds a node of a Redis Cluster that has lost all others, because each has got a new address.
 
 nodes.conf holds only addresses, even if the cluster was created with host names. One node that has kept its address is enough for all to
-find each other again by gossip. Without any, no wait helps.
+find each other again by gossip. So is one that has got another's address and has the same port, since a ping tells it who has moved.
+Without either, no wait helps.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ LOST_PEERS = "it looks for all other nodes at their former addresses"
 async def has_lost_peers(access: Access) -> bool:
     """Return whether the node has no link to any other, and knows each only by an address that it no longer has."""
     former = _list_former_addresses(access.site)
-    if len(former) < len(serving_nodes(access.site)):
+    if len(former) < len(serving_nodes(access.site)) or _is_former_endpoint_served(access.site):
         return False
     known = {address for addresses in former for address in addresses} | {""}  # it forgets an address at which another node answers
     rows = [line.split() for line in str(await topology.ask(access, "CLUSTER", "NODES")).splitlines()]
@@ -29,6 +30,13 @@ def _list_former_addresses(site: Site) -> list[set[str]]:
     """Return the addresses that each node had when it was detected, and has lost. Those that have lost none are left out."""
     lost = (set(node.instance.addresses).difference(list_present_addresses(node, site)) for node in serving_nodes(site) if node.instance)
     return [addresses for addresses in lost if addresses]
+
+
+def _is_former_endpoint_served(site: Site) -> bool:
+    """Return whether some node now listens where one did when it was detected."""
+    ports = {node: node.port("client", topology.PORT) for node in serving_nodes(site)}
+    detected = {(address, port) for node, port in ports.items() if node.instance for address in node.instance.addresses}
+    return any((address, port) in detected for node, port in ports.items() for address in list_present_addresses(node, site))
 
 
 def _parse_host(address: str) -> str:

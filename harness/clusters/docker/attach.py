@@ -245,7 +245,8 @@ def _left_out(container: dict[str, Any], why: str) -> ExcludedContainer:
 def _describe_stopped(container: dict[str, Any], state: ContainerState) -> ExcludedContainer:
     mounts = [] if state.finished else container.get("Mounts") or []
     paths = [mount["Destination"] for mount in mounts if not ANONYMOUS_VOLUME.fullmatch(mount.get("Name", ""))]
-    return _left_out(container, state.says)._replace(down_with=tuple((container["Image"], path) for path in paths))
+    down_with = tuple((container["Image"], path) for path in paths)
+    return _left_out(container, state.says)._replace(down_with=down_with, state="finished" if state.finished else "down")
 
 
 def _none_running_error(chosen: Containers, states: dict[str, ContainerState], last: Collection[str]) -> SetupError:

@@ -15,12 +15,14 @@ from msgspec.structs import replace
 from splitbrain.harness.clusters.detection import detect_systems
 from splitbrain.harness.clusters.docker.attach import SERVICE, list_running_with_siblings, read_own_labels
 from splitbrain.harness.clusters.docker.copies.blueprint import Model
+from splitbrain.harness.clusters.docker.copies.leaving_out import list_needed_services
 from splitbrain.harness.clusters.docker.copies.starting import list_dependencies
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.orchestrators import find_orchestrator
-from splitbrain.harness.clusters.store_users import find_store_users
+from splitbrain.harness.clusters.store_users import find_store_users, list_bystanders
 from splitbrain.harness.core.protocols.cluster import Cluster
+from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.restarts import NO_POLICY, Host, HostedContainer, read_restart_policy
@@ -49,16 +51,25 @@ def read_host(engine: Engine, cluster: Cluster, copy: Copy | None) -> Host:
         fails_at_power_cut = not engine.is_podman and _parse_version(engine.api.version()["Version"]) >= FAILS_AT_POWER_CUT_SINCE
     jobs = _list_jobs(copy, services) if copy is not None else set()
     containers = {name: each for name, each in containers.items() if each.is_tested or each.service not in jobs}
-    users = _find_users(engine, containers, services)
-    return Host({name: replace(each, uses_store=name in users) for name, each in containers.items()}, fails_at_power_cut)
+    facts = _inspect_if_any_is_untested(engine, containers)
+    users = _find_users(facts, containers, services)
+    bystanders = {containers[name].service for name in list_bystanders(facts) if not containers[name].is_tested}
+    bystanders -= {other for service in services.values() for _, other in list_needed_services(service)}  # it lends its namespaces
+    for name, container in containers.items():
+        required = tuple(other for other in container.depends_on if other not in bystanders)  # Docker ignores `depends_on` at a boot
+        containers[name] = replace(container, uses_store=name in users, depends_on=required)
+    return Host(containers, fails_at_power_cut)
 
 
-def _find_users(engine: Engine, containers: Mapping[str, HostedContainer], services: Model) -> set[str]:
+def _inspect_if_any_is_untested(engine: Engine, containers: Mapping[str, HostedContainer]) -> Mapping[str, Container]:
+    if all(container.is_tested for container in containers.values()):
+        return {}
+    return inspect_containers(engine, [Node(name, index, each.service, name) for index, (name, each) in enumerate(containers.items())])
+
+
+def _find_users(facts: Mapping[str, Container], containers: Mapping[str, HostedContainer], services: Model) -> set[str]:
     """Return the other containers that are proxies or applications, and depend on the tested ones."""
     tested = [name for name, container in containers.items() if container.is_tested]
-    if len(tested) == len(containers):
-        return set()
-    facts = inspect_containers(engine, [Node(name, index, each.service, name) for index, (name, each) in enumerate(containers.items())])
     # A job that is still running is known by the line that files use to mark one.
     lasting = {name: each for name, each in facts.items() if name in tested or each.ports or not _forbids_restart(services, each.service)}
     return find_store_users(lasting, tested, {name: container.depends_on for name, container in containers.items()})

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any, ClassVar, NamedTuple, Protocol
+from typing import Any, ClassVar, Literal, NamedTuple, Protocol
 
 import msgspec
 
@@ -76,12 +76,14 @@ class ExcludedContainer(NamedTuple):
 
     `name` is its owner's name for it, `why` the reason for the exclusion, and `also` its other names, beginning with its service.
     If it is down although it should run, `down_with` has its image with each path at which it mounts a named volume or a host folder.
+    `state` is set for one that was selected, but does not run.
     """
 
     name: str
     why: str
     also: tuple[str, ...] = ()
     down_with: tuple[tuple[str, str], ...] = ()
+    state: Literal["", "down", "finished"] = ""
 
 
 class Ssh(msgspec.Struct, frozen=True):

@@ -21,24 +21,38 @@ def list_absent_members(plan: Plan, project: ProjectReport, systems: Iterable[Sy
     for system in systems:
         for host in system.absent_members:
             container = next((each for each in project.containers.values() if has_name(each, host)), None)
-            if container is None and not _may_be_left_out(plan, host):
+            if host in project.down:
+                reasons[_name_stopped(host, project)] = _describe_missing_host(host, system, project)
+            elif container is None and not _may_be_left_out(plan, host):
                 reasons[host] = _describe_missing_host(host, system, project)
             elif container is not None and _is_meant_as_member(container, system, project):
                 reasons[get_service_name(container)] = _describe_idle_container(container, system, plan.copy)
-    if plan.copy is not None and not plan.service:
-        ended = [name for name in plan.copy.jobs if name in plan.copy.folder_owners]
+    if plan.copy is not None:
+        ended = [name for name in list_ended_jobs(plan, project) if name in plan.copy.folder_owners]
         reasons |= dict.fromkeys(ended, "it has a server's data folder, but has exited with code 0")
     hint = f"repair it, or leave it out: {format_selection_without(plan, project, reasons)}"
     return [UntestedService(name, why, gap="member", way_out=hint) for name, why in reasons.items()]
+
+
+def list_ended_jobs(plan: Plan, project: ProjectReport) -> list[str]:
+    """Return the selected services of a copy that have exited with code 0. A slow one may have done so only after the copy's start."""
+    assert plan.copy is not None
+    return [*(name for name in plan.copy.jobs if not plan.service or name in project.down.values()), *project.finished]
 
 
 def format_selection_without(plan: Plan, project: ProjectReport, names: Iterable[str]) -> str:
     """Return the option that selects all of the project's containers but those of these services."""
     left_out = set(names)
     others = [each for each in project.containers.values() if get_service_name(each) not in left_out]
-    if plan.containers:
+    if plan.containers or plan.label or (plan.copy is None and left_out & project.down.keys()):
         return shlex.join(["--containers", ",".join(each.name for each in others)])
     return shlex.join(["--service", ",".join(dict.fromkeys(map(get_service_name, others)))])
+
+
+def _name_stopped(container: str, project: ProjectReport) -> str:
+    """Return its service, since each copy's container has another name; unless that service has other containers which run."""
+    service = project.down[container]
+    return container if service in map(get_service_name, project.containers.values()) else service
 
 
 def _may_be_left_out(plan: Plan, host: str) -> bool:

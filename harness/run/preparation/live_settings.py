@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator, Iterator, Mapping
-from fnmatch import fnmatchcase
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
@@ -14,7 +13,7 @@ from splitbrain.harness.clusters.detection import DetectedSystem, detect_systems
 from splitbrain.harness.clusters.docker.copies.running_original import find_running_original
 from splitbrain.harness.clusters.docker.project import Project, open_project
 from splitbrain.harness.clusters.logins import remember_refusal, settle_logins
-from splitbrain.harness.core.aliases import format_name_list
+from splitbrain.harness.core.aliases import Aliases, format_name_list, resolve_names
 from splitbrain.harness.core.errors import Definite, Indefinite, SplitbrainError
 from splitbrain.harness.core.options import ALL_FOLLOWING
 from splitbrain.harness.core.protocols.cluster import Attach, Say
@@ -63,7 +62,8 @@ def await_servers(plan: Plan, copy: Copy) -> None:
 
 def is_tested(plan: Plan, service: str) -> bool:
     """Return whether --service includes this one."""
-    return any(fnmatchcase(service, pattern) for pattern in plan.service or ["*"])
+    selected, _ = resolve_names(plan.service, [Aliases(service, service, also=(f"{service}-1",))])
+    return not plan.service or bool(selected)
 
 
 def compare_live_settings(plan: Plan, copy: Copy, say: Say) -> Copy:

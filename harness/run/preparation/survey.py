@@ -260,6 +260,8 @@ class ProjectReport(msgspec.Struct):
     not_allowed why no run may use this namespace yet, and how to allow it
     containers  node -> its container, for all nodes; never displayed either
     unknown_services  the data services that no target knows; only looked for if no target is named
+    down        each container that was selected, and should run but does not -> its service
+    finished    the selected services that have ended as a job does
     """
 
     systems: list[SystemReport]
@@ -272,6 +274,8 @@ class ProjectReport(msgspec.Struct):
     not_allowed: str = ""
     containers: dict[str, Container] = {}
     unknown_services: list[UnknownService] = []
+    down: dict[str, str] = {}
+    finished: list[str] = []
 
     def name_by_service(self, text: str, plan: Plan) -> str:
         """Return the text with the names of the user's file, if the plan is on a copy. Its containers' names mean nothing to them."""
@@ -393,6 +397,8 @@ async def _inspect_systems(
         unknown=unknown,
         containers=dict(environment.seen),
         unknown_services=[] if target else find_unknown_services(environment.seen, systems),
+        down={each.name: each.also[0] or each.name for each in environment.left_out if each.state == "down"},
+        finished=[each.also[0] or each.name for each in environment.left_out if each.state == "finished"],
         on_restart=[text for each in unknown for text in (each.no_restart, *each.on_restart) if text],
     )
 

@@ -56,8 +56,9 @@ def _list_absent(facts: Facts) -> Iterator[UntestedService]:
     # A server may open a port, and so count as started, and still fail before the survey.
     seen = {container.service for container in facts.project.containers.values()}
     for name in copy.data_services:
-        if name not in (*seen, *copy.jobs):
-            yield UntestedService(name, NOT_SELECTED) if plan.service else UntestedService(name, NOT_RUNNING, gap="store")
+        if name not in (*seen, *copy.jobs, *facts.project.finished):
+            is_selected = not plan.service or name in facts.project.down.values()
+            yield UntestedService(name, NOT_RUNNING, gap="store") if is_selected else UntestedService(name, NOT_SELECTED)
 
 
 def _list_running(facts: Facts) -> Iterator[UntestedService]:

@@ -50,6 +50,8 @@ NO_STORES = {
     "scheduler": [make("beat", "celery", "/app", ports=(), database_files=("/app/celerybeat-schedule.db",), calls=("queue",))],
     "proxy": [make("front", "caddy", "/data", data_folders=("/data",))],
     "Grafana": [make("graphs", "grafana", "/var/lib/grafana", database_files=("/var/lib/grafana/grafana.db",))],
+    "mail catcher": [make("mail", "dotnet", "/smtp4dev", image="rnwood/smtp4dev", database_files=("/smtp4dev/database.db",))],
+    "backups": [make("copies", "mono", "/data", image="duplicati/duplicati", database_files=("/data/Duplicati-server.sqlite",))],
     "Prometheus": [make("metrics", "prometheus", "/prometheus", open_data_files=("/prometheus/wal/00000000",))],
     "by its image": [make("logs", "main", "/data", image="registry:5000/loki:3", open_data_files=("/data/wal/1",))],
     "database of monitoring": [make("metrics", "influxd", "/var/lib/influxdb"), make("agent", "telegraf", calls=("metrics",))],

@@ -50,6 +50,21 @@ def test_a_service_with_a_policy_is_needed_even_if_it_does_not_use_the_store(rea
     assert read_host({"db": {}, "blog": {"restart": "on-failure"}}).list_needed() == ["db", "blog"]
 
 
+@pytest.mark.parametrize("facts", [{"image": "jaegertracing/all-in-one"}, {"processes": (("sleep", "infinity"),), "ports": ()}])
+def test_a_tool_or_an_idle_container_is_not_needed_as_a_dependency_either(read_host, facts):
+    services = {"db": {"depends_on": {"other": {}}}, "app": {"depends_on": {"db": {}, "other": {}}}, "other": {}}
+    assert read_host(services, other=facts).list_needed() == ["db", "app"]
+
+
+def test_an_idle_container_whose_network_the_store_uses_is_needed(read_host):
+    services = {"db": {"network_mode": "service:pod", "depends_on": {"pod": {}}}, "pod": {}}
+    assert read_host(services, pod={"processes": (("sleep", "infinity"),), "ports": ()}).list_needed() == ["db", "pod"]
+
+
+def test_an_application_whose_project_is_named_like_a_tool_is_needed(read_host):
+    assert read_host({"db": {}, "app": {"depends_on": {"db": {}}}}, app={"image": "grafana-demo-app"}).list_needed() == ["db", "app"]
+
+
 def test_a_job_is_left_out_with_its_policy(read_host):
     app = {"depends_on": {"migration": {"condition": "service_completed_successfully"}}}
     host = read_host({"db": {}, "app": app, "migration": {"restart": "on-failure"}, "seed": {"restart": "always"}}, jobs=("seed",))
@@ -79,6 +94,10 @@ def test_what_depends_on_the_store_is_needed_with_its_front(read_host, settings,
         ({}, {"image": "prometheuscommunity/postgres-exporter"}),
         ({}, {"image": "mongo-express"}),
         ({}, {"image": "prodrigestivill/postgres-backup-local"}),
+        ({}, {"image": "grafana/alloy"}),
+        ({}, {"image": "dbeaver/cloudbeaver"}),
+        ({}, {"image": "woblerr/pgbackrest"}),
+        ({}, {"processes": (("flower",),)}),
         ({}, {"processes": (("sleep", "infinity"),), "ports": ()}),
         ({"restart": "no"}, {"processes": (("python", "seed.py"),), "ports": ()}),
     ],

@@ -159,6 +159,34 @@ def test_a_stopped_member_of_a_running_project(project, down_with, code):
     assert main(["run", *RUNNING, *ONE_ROW]) == code
 
 
+@pytest.mark.parametrize("selection", [[], ["--service", "etcd,standby"]])
+@pytest.mark.parametrize("down_with", [(), (("etcd:3", "/data"),)])
+def test_a_selected_member_that_is_down_in_a_copy_is_one_gap_named_by_its_service(project, monkeypatch, selection, down_with):
+    project.seen["n1"] = replace(project.seen["n1"], image="etcd:3", volumes=("/data",), data_folders=("/data",))
+    describe_copy(monkeypatch, data_services=("standby",))
+    stopped = ExcludedContainer("sb-1_standby_1", "it is in a restart loop", ("standby",), down_with, "down")
+    survey.open_project(None).enter_result.left_out = [stopped]
+    assert main(["run", *COPY, *ONE_ROW, *selection]) == 2
+    Path("accept.toml").write_text('accept."not-tested: standby" = "it is being repaired"')
+    assert main(["run", *COPY, *ONE_ROW, *selection, "--accept", "accept.toml"]) == 0
+
+
+def test_a_stopped_container_of_a_scaled_service_is_left_out_by_naming_the_others(project):
+    project.seen["n1"] = replace(project.seen["n1"], service="etcd", image="etcd:3", volumes=("/data",), data_folders=("/data",))
+    stopped = ExcludedContainer("shop_n4", "down, exited with code 1", ("etcd",), (("etcd:3", "/data"),), "down")
+    survey.open_project(None).enter_result.left_out = [stopped]
+    assert main(["run", *RUNNING, *ONE_ROW]) == 2
+    assert "--containers shop_n1,shop_n2,shop_n3" in read_hints()
+
+
+@pytest.mark.parametrize(("owners", "code"), [((), 0), (("etcd-init",), 2)])
+def test_a_job_may_end_after_the_start_of_the_copy(project, monkeypatch, owners, code):
+    describe_copy(monkeypatch, data_services=("etcd-init",), folder_owners=owners)
+    ended = ExcludedContainer("sb-1_etcd-init_1", "exited with code 0", ("etcd-init",), state="finished")
+    survey.open_project(None).enter_result.left_out = [ended]
+    assert main(["run", *COPY, *ONE_ROW]) == code
+
+
 @pytest.mark.parametrize("nemesis", [[], ALONE, ["--nemesis", "-primary-stop"], ["--nemesis", "assess,primary-kill,power-cut"]])
 @pytest.mark.parametrize("is_known_early", [True, False])
 def test_a_row_that_the_machine_cannot_play_is_a_gap_until_it_is_left_out(project, nemesis, is_known_early):

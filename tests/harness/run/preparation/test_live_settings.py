@@ -98,9 +98,10 @@ def test_an_original_from_the_same_file_is_only_asked_and_raises_no_doubt(server
     assert servers.original.commands == {("INFO",), ("CONFIG", "GET")}
 
 
-def test_a_setting_made_at_run_time_is_missing(servers):
+@pytest.mark.parametrize("selection", [(), ["db"], ["DB"], ["web", "db.1"]])
+def test_a_setting_made_at_run_time_is_missing(servers, selection):
     servers.original.config["appendfsync"] = "no"
-    assert [each.hint for each in compare().missing_settings] == ["add `--appendfsync no` to the command of db"]
+    assert [each.hint for each in compare(selection).missing_settings] == ["add `--appendfsync no` to the command of db"]
 
 
 @pytest.mark.parametrize("side", ["original", "copy"])
