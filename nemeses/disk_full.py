@@ -72,7 +72,9 @@ class DiskFull(Fault):
             if freed.result != "healed":
                 return freed
             await meeting.resume()
-            return Outcome("skipped", str(freed.evidence.get("unverified") or why), {"impossible": True})
+            if lapse := freed.evidence.get("unverified"):  # the disk has missed the data, so nothing shows that the server needs no space
+                return Outcome("skipped", str(lapse), {"impossible": True, "lacking": True})
+            return Outcome("skipped", why, {"impossible": True})
         self._meetings[token] = meeting
         await asyncio.sleep(MIN_MET_S)
         return Outcome("injected", evidence={**outcome.evidence, MET_FIELD: meeting.met})

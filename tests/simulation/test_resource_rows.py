@@ -11,6 +11,7 @@ from splitbrain.harness.store.events import read_events
 from splitbrain.nemeses.clock import NOT_FOLLOWED
 from testkit.simulation.faults import SimulatedFaults
 from testkit.simulation.running import run
+from testkit.simulation.servers import FULL
 from testkit.simulation.stores import STUCK_LINE, Store
 from testkit.simulation.target import SimulatedStore, get_world
 
@@ -25,6 +26,19 @@ def test_rows_that_do_not_reach_the_server_are_not_played(tmp_path):
     assert (assessment.rows, assessment.results.valid) == ({}, "unknown")
     assert get_omission(assessment, "clock-step") == NOT_FOLLOWED
     assert "neither reported a lack of space nor exited" in get_omission(assessment, "disk-full")
+
+
+@pytest.mark.parametrize(("lapse", "verdict"), [({}, True), ({"unverified": "n1 writes to /srv, which is on no disk"}, "unknown")])
+def test_a_full_disk_that_missed_the_data_is_a_gap_unlike_one_that_is_not_needed(tmp_path, monkeypatch, lapse, verdict):
+    undo = SimulatedFaults.undo
+
+    async def undo_with_lapse(plane, token):
+        effect = plane._world.conditions.effects.get(token)
+        return await undo(plane, token) | (lapse if effect is not None and effect.kind == FULL else {})
+
+    monkeypatch.setattr(SimulatedFaults, "undo", undo_with_lapse)
+    assessment = run(tmp_path, Store(nodes=1, needs_space=False), "--nemesis", "assess,primary-kill,disk-full")
+    assert assessment.results.valid == verdict
 
 
 @pytest.mark.parametrize(("is_overloaded", "verdict"), [(False, False), (True, "unknown")])
