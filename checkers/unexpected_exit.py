@@ -19,6 +19,7 @@ from splitbrain.checkers.process_ends import CRASH, ProcessEnd
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.intervals import format_fault_phrase
 from splitbrain.harness.core.aliases import format_name_list
+from splitbrain.harness.core.checker_rulings import OCCURRENCES
 from splitbrain.harness.core.overload import MEMORY, OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.util.formatting import shorten
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER, LOGGED_MARKER, split_quoted_output
@@ -71,7 +72,11 @@ class UnexpectedExit:
         repeats = sorted((crash for group in groups for crash in group[1:]), key=lambda crash: crash.time)
         shown += repeats[: max(0, MAX_EXAMPLES - len(shown))]
         anomalies = [_build_anomaly(crash, evidence, context) for crash in shown]
-        reasons = [_build_reason(group, anomaly) for group, anomaly in zip(groups, anomalies, strict=False)]
+        reasons = []
+        for group, first in zip(groups, anomalies, strict=False):
+            reasons.append(_build_reason(group, first))
+            if len(group) > 1:
+                first.witness[OCCURRENCES] = len(group)
         return Verdict(False, anomalies=anomalies, counts={CRASH: len(ends)}, reasons=[*reasons, *notes])
 
 

@@ -11,6 +11,7 @@ from splitbrain.harness.core.rulings import ALL, Decision, Doubt, Finding, Scope
 from splitbrain.harness.core.verdict import OTHER_REASON, Anomaly, Reason, Verdict
 
 CRASH = "unexpected-exit"
+OCCURRENCES = "occurrences"  # in the witness of the first crash of a kind, since not all repeats are reported
 
 
 def list_violations(verdict: Verdict) -> list[Anomaly]:
@@ -44,11 +45,12 @@ def list_findings(name: str, verdict: Verdict) -> Iterator[Finding]:
         count = verdict.counts.get(type_, 1)
         if type_ == CRASH:  # who accepts one crash must still hear of another
             kinds = Counter(anomaly.kind for anomaly in examples if anomaly.kind)
-            for kind, own_count in kinds.items():
+            for kind, reported in kinds.items():
                 first = next(anomaly for anomaly in examples if anomaly.kind == kind)
+                own_count = first.witness.get(OCCURRENCES, reported)
+                count -= own_count
                 yield Finding(name, Reason(type_, first.message), own_count, kind)
             examples = [anomaly for anomaly in examples if not anomaly.kind]
-            count -= kinds.total()
             if kinds and count <= 0:
                 continue
         yield Finding(name, Reason(type_, examples[0].message if examples else f"the checker {name} found {type_}"), count)

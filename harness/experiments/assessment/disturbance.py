@@ -10,6 +10,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from splitbrain.harness.check.assessed_row import CRASH
 from splitbrain.harness.check.row_verdict import Try, judge_row
 from splitbrain.harness.core.overload import measure_overload_s
 from splitbrain.harness.experiments.assessment.player import Attempt
@@ -25,8 +26,9 @@ NO_VERDICT = "its run had no verdict"
 
 def explain_disturbance(attempt: Attempt, folder: Path, record: AssessmentRecord) -> str:
     """Return why the row must be played again, or "". `folder` is that of the assessment."""
-    if attempt.failed_run is not None:
-        return NO_VERDICT
+    if attempt.failed_run is not None:  # it leaves no rulings, so a second try would hide that a node has exited in it
+        events = read_events(attempt.failed_run.folder / "events.jsonl")
+        return "" if any(event["event"] == CRASH for event in events) else NO_VERDICT
     if attempt.results is None:  # nothing was injected
         return ""
     played = Try(attempt.part, attempt.results, record.is_cache(attempt.part.service), record.accepted)

@@ -122,7 +122,16 @@ def describe_advice(results: Results) -> Iterator[Part]:
     yield NEXT_STEP_LABEL, list(dict.fromkeys(hints))
     yield COPY_LABEL, _collect_standing(results, COPY_LABEL)[:1]
     if lines := [*list_accept_lines(results, failed), *list_gap_lines(results)]:
-        yield ACCEPT_LABEL, [*lines, *ACCEPT_HINT.splitlines()]
+        yield ACCEPT_LABEL, [*lines, *ACCEPT_HINT.splitlines(), _describe_remaining_doubts(failed)]
+
+
+def _describe_remaining_doubts(failed: Sequence[AssessedRow]) -> str:
+    """Return a comment on the rows that their lines for --accept would only make unknown, or ""."""
+    names = list(dict.fromkeys(row.failure for row in failed if row.reasons and row.failure != EPISODES))
+    if not names:
+        return ""
+    words = ",".join(f"-{name}" for name in names)
+    return f"# the verdict is then UNKNOWN, unless you leave out what is undecided: --nemesis {words}"
 
 
 def _describe_further_fixes(results: Results, override: Override) -> Iterator[Part]:

@@ -397,3 +397,27 @@ def test_the_details_name_each_ruling_by_its_row(weak):
     set_first_try(weak, "primary-isolation")
     rulings = " ".join(make_report(judge(weak, f'{ISOLATION} = "ticket 7"')).format(in_full=True).rpartition("  rulings ")[2].split())
     assert "first try" in rulings and "ticket 7" in rulings and "parts/" not in rulings
+
+
+def play_crash_loop(folder, codes):
+    run = simulate_failure("primary-kill")
+    for number, code in enumerate(codes):
+        run.emit(1 + number / 4, "unexpected-exit", node="n2", code=code)
+    return SimulatedAssessment(folder).play("primary-kill", run=run)
+
+
+def test_one_line_accepts_a_crash_however_often_it_recurs_and_no_other(tmp_path):
+    short, long = play_crash_loop(tmp_path / "short", [1] * 3), play_crash_loop(tmp_path / "long", [1] * 12)
+    assert judge(long, get_accept_lines(judge(short))).valid is True
+    lines = get_accept_lines(judge(long))
+    assert judge(play_crash_loop(tmp_path / "other", [1, None]), lines).valid is False
+    bounded = [lines.replace('"YOUR REASON"', f'{{ reason = "known", max_count = {most} }}') for most in (11, 12)]
+    assert [judge(long, text).valid for text in bounded] == [False, True]
+
+
+def test_the_lines_say_if_they_leave_a_row_undecided(weak):
+    own = keep(weak, "primary-kill", "primary-isolation")
+    assert "primary-isolation" not in get_accept_lines(judge(weak)).splitlines()[-1]
+    own.rulings.append(Doubt("coverage", Reason("no-final-read", "no final read succeeded")))
+    lines = get_accept_lines(judge(weak))
+    assert judge(weak, lines).valid == "unknown" and lines.endswith("-primary-isolation")
