@@ -177,7 +177,7 @@ def _find_null_form(cell):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _find_form(cell, written):  # type: ignore[no-untyped-def]
+def _classify_written(cell, written):  # type: ignore[no-untyped-def]
     """Return the form of a cell that was written as this JSON."""
     if written[0] == QUOTE:
         return PLAIN_TEXT
@@ -221,7 +221,7 @@ def rewrite_csv_as_json(buf, pos, delimiter, columns, cell, forms, out, size):  
                     out[np.uint64(new_size)], new_size = names[np.uint64(j)], new_size + 1
                 start, new_size = new_size, _write_cell(cell[:length], kinds[column], delimiter, out, new_size)
                 if new_size >= 0 and kinds[column] >= VALUE:
-                    forms[column] |= _find_form(cell[:length], out[start:new_size])
+                    forms[column] |= _classify_written(cell[:length], out[start:new_size])
             if byte_at(buf, end, delimiter) < 0:
                 break
             end, column = end + 1, column + 1

@@ -38,6 +38,7 @@ _LEADING_ZERO = re.compile(rb"[+-]?0\d+N?\Z")  # EDN forbids it, and Clojure rea
 _FLOAT = re.compile(rb"[+-]?\d+(\.\d*)?([eE][+-]?\d+)?M?\Z")
 _RATIO = re.compile(rb"[+-]?\d+/0*[1-9]\d*\Z")
 PLAIN_TAGS = (b"#uuid", b"#inst", b"#")  # of ids, dates and regular expressions, which are read as their strings
+COLLECTION_TAGS = (b"#queue", b"#ordered/set")  # these only name the class of the vector that follows
 _DISCARDS = (b"#_", b"^")  # a discarded form, and metadata
 TAG_KEY = "#"
 MAX_DEPTH = 200
@@ -105,7 +106,7 @@ def iter_forms(data: bytes, position: int = 0, end: int | None = None) -> Iterat
         # A value is complete. It is dropped, added to the enclosing form, or yielded if it is at the top level.
         prefix = b""
         while prefixes and prefixes[-1][0] == len(stack) and (prefix := prefixes.pop()[1]) not in _DISCARDS:
-            value = value if prefix in PLAIN_TAGS else apply_tag(prefix[1:].decode(), value)
+            value = value if prefix in (*PLAIN_TAGS, *COLLECTION_TAGS) else apply_tag(prefix[1:].decode(), value)
         if prefix in _DISCARDS:
             continue
         if stack:

@@ -152,3 +152,8 @@ def test_only_the_keyword_timed_out_is_a_timeout(tmp_path):
 def test_colours_in_a_log_are_no_part_of_its_values(read_values):
     log = format_log(["1", ":a"])
     assert read_values("".join(f"\x1b[32m{line}\x1b[0m\n" for line in log.splitlines())) == read_values(log)
+
+
+@pytest.mark.parametrize("tag", ["#queue", "#ordered/set"])
+def test_a_tagged_collection_is_its_list(tag):
+    assert [value for _, value in parse_forms(f"{tag} [1 2]".encode())] == [[1, 2]]
