@@ -133,7 +133,7 @@ def test_the_comparison_catches_what_the_reader_has_missed(current_compose, monk
 
 
 @pytest.mark.parametrize(
-    "any_compose, name",
+    ("any_compose", "name"),
     [*product(COMPOSE_VERSIONS, ["", "staging"]), ("legacy", "My.Shop")],  # only Compose 1 accepts the last name
     indirect=["any_compose"],
 )
