@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import re
 import secrets
 import select
 import socket
@@ -26,6 +27,7 @@ from testkit.harness.docker_clusters import docker_unavailable_reason
 pytestmark = [pytest.mark.docker, pytest.mark.timing, pytest.mark.slow]
 SHORT = ["--healthy", "1", "--time-limit", "4", "--rate", "100", "--no-html", "--workload", "set", "-o", "T=0.3"]
 SECRET = "n0t-f0r-the-run-folder"
+READING_COMMANDS = {"ping", "hello", "client|setinfo", "client|setname", "info", "role", "config|get"}
 # Calls the original by name, by address, and at its published port on the host. Then it writes to every mount.
 CALLER = """
 gateway=$(hostname -i | cut -d' ' -f1 | cut -d. -f1-3).1
@@ -134,6 +136,10 @@ def test_a_running_original_is_untouched(redis, version, tmp_path, monkeypatch):
         (folder / "build/Dockerfile").write_text(f"FROM {redis['image']}\nENV EDITION={name}\n")  # a build would move the tag
         before = observe_original(folder, name)
 
+        with open_copy(CopySource((str(file),), profiles=("caller",), without=("fixed", "agent")), print) as copy:
+            run_in(copy, "db", "timeout 20 sh -c 'until grep -qs copy /named/mark; do sleep 0.1; done'")  # the caller has tried
+        assert observe_original(folder, name) == before
+
         refusal = run_splitbrain(tmp_path, *run, "--service", "db,agent").stderr
         assert all(word in refusal for word in ("network_mode", "pid", "devices", "engine.sock"))
         assert f"{name}_fixed" in run_splitbrain(tmp_path, *run).stderr
@@ -145,12 +151,14 @@ def test_a_running_original_is_untouched(redis, version, tmp_path, monkeypatch):
         assert done.returncode == 0
         assert "torn" in done.stderr
         assert "agent is left out" in done.stderr
-        assert observe_original(folder, name) == before
+        after = observe_original(folder, name)
+        assert after.pop("packets") != before.pop("packets")  # the run has read its settings, so a packet of the copy would have been seen
+        assert after == before
+        commands = re.findall(r"cmdstat_([\w|]+)", docker("exec", f"{name}-db", "redis-cli", "info", "commandstats"))
+        assert set(commands) <= READING_COMMANDS
         stored = [path for path in tmp_path.rglob("*") if path.is_file() and not path.is_relative_to(folder)]
         assert stored
         assert not [path for path in stored if SECRET.encode() in path.read_bytes()]
-        socket.create_connection(("127.0.0.1", port)).close()
-        assert observe_original(folder, name)["packets"] != before["packets"]  # so a packet would have been seen
 
 
 @pytest.mark.parametrize("version", COMPOSE_VERSIONS)
