@@ -1,4 +1,4 @@
-"""Notices when the start of a copy has stalled: all that is still awaited keeps logging the same error, and nothing is left to mend it."""
+"""Notices when the start of a copy has stalled: all that is still awaited keeps logging the same error, and nothing is left to fix it."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class StallWatch:
         self._last_logs: list[str] = []
 
     def note_progress(self) -> None:
-        """Begin anew, since something is awaited that may yet mend the others."""
+        """Restart the timer, since another container is still starting and may end their errors."""
         self._moved_at = time.monotonic()
 
     def have_stalled(self, awaited: Sequence[Inspection]) -> bool:
