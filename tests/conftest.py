@@ -14,7 +14,9 @@ import tempfile
 
 import pytest
 
+from tests.ci.inline_checkers import check_inline
 from tests.ci.plugin import pytest_addoption, pytest_configure
+from tests.ci.sampling import take_all, take_share
 from tests.ci.tiers import Tier, is_cluster
 
 __all__ = ["pytest_addoption", "pytest_configure"]
@@ -38,6 +40,13 @@ def pytest_collection():
         return (yield)
     finally:
         gc.set_threshold(*thresholds)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item):
+    """Do not fork for each checker in a test without a cluster. A fixture could not do this for the fixtures of a module."""
+    with contextlib.nullcontext() if is_cluster(item) or item.get_closest_marker("forks") else check_inline():
+        return (yield)
 
 
 def pytest_runtest_setup(item):
@@ -83,6 +92,12 @@ def _forget_secrets():
     yield
     clear_secrets()
     register_secrets(earlier)
+
+
+@pytest.fixture(params=[pytest.param(take_share, id="share"), pytest.param(take_all, id="all", marks=pytest.mark.costly)])
+def sample(request):
+    """Runs a random test twice: `sample(count)` is a tenth of the count in the quick tier, and all of it in CI."""
+    return request.param
 
 
 @pytest.fixture(scope="session")

@@ -92,7 +92,7 @@ class Isolation:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item):
-        if choose_tier(list_markers(item)) is Tier.QUICK:
+        if choose_tier(list_markers(item) - {"costly"}) is Tier.QUICK:
             self._begin()
         else:
             self._end()

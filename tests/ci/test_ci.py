@@ -110,8 +110,8 @@ def list_passed(folder, *words):
     return re.findall(r"PASSED \S+::test_(\S+)", run_pytest(folder, "-rp", *words).stdout)
 
 
-IN_CI = ["timing", "external", "cluster", "docker_smoke", "slow_smoke"]
-IN_GATE = [*IN_CI, "slow", "external_slow", "docker_long_gate"]
+IN_CI = ["timing", "costly", "external", "cluster", "docker_smoke", "slow_smoke"]
+IN_GATE = [*IN_CI, "slow", "costly_slow", "external_slow", "docker_long_gate"]
 MARKED = [*IN_GATE, "docker", "kubernetes", "long", "slow_long", "cluster_slow", "docker_slow"]
 
 

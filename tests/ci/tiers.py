@@ -30,7 +30,7 @@ def choose_tier(markers: Set[str]) -> Tier:
         return Tier.ALL
     if "slow" in markers:
         return Tier.ALL if "cluster" in markers else Tier.GATE
-    if markers & {"cluster", "external"}:
+    if markers & {"cluster", "costly", "external"}:
         return Tier.CI
     return Tier.QUICK
 

@@ -91,6 +91,10 @@ def run_jobs(jobs: Sequence[Job], timeout_s: float, memory_mb: int, at_once: int
     """
     if expendable and all(job.pure for job in jobs):
         return {job.name: _run_in_process(job, min(timeout_s, IN_PROCESS_TIMEOUT_S), memory_mb) for job in jobs}
+    return _run_in_children(jobs, timeout_s, memory_mb, at_once)
+
+
+def _run_in_children(jobs: Sequence[Job], timeout_s: float, memory_mb: int, at_once: int) -> dict[str, Verdict]:
     queued, verdicts = list(jobs)[::-1], {}
     with selectors.DefaultSelector() as selector:
         try:

@@ -16,6 +16,7 @@ LINES = (
     '{"index":0,"time":0,"process":0,"type":"invoke","f":"write","value":1}\n{"index":1,"time":1,"process":0,"type":"ok","f":"write","value":1}\n'
     '{"index":2,"time":2,"process":0,"type":"invoke","f":"read","value":null}\n{"index":3,"time":3,"process":0,"type":"ok","f":"read","value":%s}\n'
 )
+pytestmark = pytest.mark.forks
 
 
 @pytest.fixture

@@ -72,6 +72,7 @@ def test_usage_error_is_one_json_object_per_path(tmp_path, capfdbinary):
     assert [(one["path"], one["valid"]) for one in objects] == [(str(path), None)] * 2 and "sortof" in objects[0]["error"]
 
 
+@pytest.mark.forks
 def test_zero_timeout_gives_unknown_with_one_reason(tmp_path):
     results = check_path(write_ops(tmp_path, *STALE), CheckRequest(budget=Budget(0.0)))
     assert results.valid == "unknown" and results.reason.count("timed out after 0 s") == 1

@@ -17,6 +17,7 @@ from splitbrain.harness.core.verdict import Verdict
 
 MB = 1 << 20
 UNLIMITED = resource.RLIM_INFINITY
+pytestmark = pytest.mark.forks
 
 
 class Exited(BaseException):

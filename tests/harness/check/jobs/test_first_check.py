@@ -36,7 +36,7 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import combine_verdicts
 from tests.harness.first_checks import is_alive, wait_until, write_queue
 
-pytestmark = pytest.mark.filterwarnings("ignore:.*multi-threaded.*fork:DeprecationWarning")
+pytestmark = [pytest.mark.forks, pytest.mark.filterwarnings("ignore:.*multi-threaded.*fork:DeprecationWarning")]
 COMMAND = [sys.executable, "-P", "-m", "splitbrain"]
 
 

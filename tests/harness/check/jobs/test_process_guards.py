@@ -17,7 +17,7 @@ from splitbrain.harness.core.verdict import Reason, Verdict
 from splitbrain.harness.run import supervise as supervising
 from splitbrain.harness.run.supervise import ProcessExit, supervise
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux limits a child's memory, and forks a run")
+pytestmark = [pytest.mark.forks, pytest.mark.skipif(sys.platform != "linux", reason="only Linux limits a child's memory, and forks a run")]
 AMPLE_S, AMPLE_MB = 600, 1000
 
 
