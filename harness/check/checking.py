@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pkgutil
 from functools import partial
 from pathlib import Path
 
@@ -16,7 +17,7 @@ from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.rule_lists import apply_rules
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.assessment import find_leading_part
-from splitbrain.harness.store.kinds import ASSESSMENT, HISTORY_RUN, SCENARIO_RUN, identify_run
+from splitbrain.harness.store.kinds import ASSESSMENT, HISTORY_RUN, identify_run
 from splitbrain.harness.store.results import Results, combine_verdicts, make_error_results
 
 _last_history: list[History | None] = [None]  # keeping a reference saves the time to free it before exit
@@ -49,10 +50,6 @@ def check_run(path: Path, request: CheckRequest, *, has_idle_core: bool = True) 
             return read_and_check(folder, request, has_idle_core=has_idle_core)[1]
 
         return None, check_assessment(path, check_part, has_loss_limit=bool(request.max_loss))
-    from splitbrain.harness.check.crash_sweep import check_sweep
-    from splitbrain.harness.check.scenarios.verdict import check_trials
-    from splitbrain.harness.store.trials import read_trials
-
     if request._replace(budget=CheckRequest().budget, options=dict(request.options), allow_code=False, notes_route=False) != CheckRequest(
         options={}
     ):
@@ -60,9 +57,7 @@ def check_run(path: Path, request: CheckRequest, *, has_idle_core: bool = True) 
             f"{path} is {kind.title}, which is checked only against its own rules",
             way_out="leave out the options that choose a model, a format or a checker's settings",
         )
-    if kind is SCENARIO_RUN:
-        return None, check_trials(read_trials(path), str(path))
-    return None, check_sweep(path, partial(check_path, request=request, has_idle_core=has_idle_core))
+    return None, pkgutil.resolve_name(kind.check)(path, partial(check_path, request=request, has_idle_core=has_idle_core))
 
 
 def read_and_check(path: Path, request: CheckRequest, *, has_idle_core: bool = True) -> tuple[Case, Results]:

@@ -5,6 +5,7 @@ The modules of the details and the pages are imported on use: they take longer t
 
 from __future__ import annotations
 
+import pkgutil
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
@@ -15,7 +16,7 @@ from splitbrain.harness.report.failures import isolate_failure, write_files
 from splitbrain.harness.report.markdown import format_markdown_page
 from splitbrain.harness.report.run_report import HistoryReport as HistoryReport
 from splitbrain.harness.report.run_report import RunReport as RunReport
-from splitbrain.harness.store.kinds import CRASH_SWEEP, SCENARIO_RUN
+from splitbrain.harness.store.kinds import FEATURE_KINDS
 from splitbrain.harness.store.results import Results
 
 
@@ -26,12 +27,10 @@ def make_report(results: Results, case: Case | None = None) -> RunReport:
 
         return AssessmentReport(results)
     checkers = list(results.checkers)  # a user's checker may have one of these names, but it is never the only one
-    if checkers == [SCENARIO_RUN.checker]:
-        from splitbrain.harness.report.scenarios.outline import outline_scenario_run as build
-    elif checkers == [CRASH_SWEEP.checker]:
-        from splitbrain.harness.report.crash_sweep import outline_sweep as build
-    else:
+    kind = next((kind for kind in FEATURE_KINDS if checkers == [kind.checker]), None)
+    if kind is None:
         return HistoryReport(results, case)
+    build = pkgutil.resolve_name(kind.outline)
     with isolate_failure("the summary", results.path) as failed:
         return OutlineReport(results, build(results))
     return OutlineReport(results, outline.Outline(summary.describe_briefly(results), alerts=[("warning", failed)]))

@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import pkgutil
 import signal
 import sys
 from collections.abc import Awaitable, Collection, Iterator, Mapping, Sequence
@@ -55,6 +56,7 @@ from splitbrain.harness.run.watchers.node_follower import describe_nodes
 from splitbrain.harness.run.watchers.status_sampler import sample_statuses
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.harness_log import start_log
+from splitbrain.harness.store.kinds import CRASH_SWEEP
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import check_fit
 from splitbrain.harness.store.runs import choose_run_label
@@ -270,7 +272,8 @@ class _Orchestrator:
             await self._run_until_host_is_lost(self._run_directed(serving, workload))
             return
         if plan.crash or self.setup.sweep:
-            await self._run_crashes()
+            conduct_crashes = pkgutil.resolve_name(CRASH_SWEEP.conductor)
+            await conduct_crashes(self.setup, self.running, self.events, self.folder, self.run_id, self.stop)
             return
         inputs = LoadInputs(
             self.setup, self.running, workload, self.events, self.view, self.folder, self.stop, self._await_recovery, routes, application
@@ -356,14 +359,6 @@ class _Orchestrator:
 
         steps = read_steps(self.plan.steps, names)
         await StepRunner(steps, names, workload, open_client, self.events, self.folder, self.view.on_op).run(self.stop)
-
-    async def _run_crashes(self) -> None:
-        from splitbrain.harness.run.crashes.campaign import Campaign
-        from splitbrain.harness.run.crashes.runner import CrashRunner
-        from splitbrain.harness.run.crashes.single import run_single_crash
-
-        runner = CrashRunner(self.setup, self.running, self.events, self.folder, self.run_id, self.stop)
-        await (run_single_crash(runner) if self.setup.sweep is None else Campaign(runner, self.setup.sweep).run())
 
     async def _record_metrics(self) -> None:
         """Record each node's metrics as an event, skipping nodes that do not answer."""

@@ -1,7 +1,8 @@
 """The kinds of run, and how a folder shows which one it holds.
 
 Each kind is executed by a `Run` (experiments/single_run.py), checked by `check_run` (check/checking.py) and shown by a `RunReport`
-(report/kinds.py). Commands use only those.
+(report/kinds.py). Commands use only those. A feature with a kind of its own lies above these layers, so its kind names the functions that
+they call.
 """
 
 from __future__ import annotations
@@ -20,17 +21,41 @@ SWEEP_NAME = re.compile(rf"{SWEEP_PREFIX}\d{{8}}T\d{{6}}-.*-[0-9a-f]{{4}}")  # u
 
 
 class RunKind(NamedTuple):
-    """`checker` is the only checker in its results, and `faults` says where it injects them. A history has its own of both."""
+    """A kind of run. A history has checkers and faults of its own. The functions are named as `pkgutil.resolve_name` expects.
+
+    checker    the only checker in its results
+    faults     where it injects them
+    check      the function (folder, a function that checks a run inside it) -> `Results`
+    outline    the function (results) -> the `Outline` of its report
+    conductor  the coroutine function that takes the place of the load once the cluster is up
+    """
 
     title: str
     checker: str = ""
     faults: str = ""
+    check: str = ""
+    outline: str = ""
+    conductor: str = ""
 
 
 HISTORY_RUN = RunKind("a run with a history")
 ASSESSMENT = RunKind("an assessment", faults="assess")
-SCENARIO_RUN = RunKind("a run of application scenarios", "scenarios", "at each message")
-CRASH_SWEEP = RunKind("a sweep of crash points", "crash-points", "at each crash point")
+SCENARIO_RUN = RunKind(
+    "a run of application scenarios",
+    checker="scenarios",
+    faults="at each message",
+    check="splitbrain.harness.check.scenarios.verdict:check_stored_trials",
+    outline="splitbrain.harness.report.scenarios.outline:outline_scenario_run",
+)
+CRASH_SWEEP = RunKind(
+    "a sweep of crash points",
+    checker="crash-points",
+    faults="at each crash point",
+    check="splitbrain.harness.check.crash_sweep:check_sweep",
+    outline="splitbrain.harness.report.crash_sweep:outline_sweep",
+    conductor="splitbrain.harness.run.crashes.conductor:conduct_crashes",
+)
+FEATURE_KINDS = (SCENARIO_RUN, CRASH_SWEEP)
 
 
 def identify_run(path: Path) -> RunKind:

@@ -11,7 +11,8 @@ from __future__ import annotations
 import re
 import shlex
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import msgspec
@@ -28,7 +29,7 @@ from splitbrain.harness.core import rulings
 from splitbrain.harness.core.rulings import Doubt, Scope, decide
 from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.store.trials import AT_ONCE, Injection, TrialLog, describe_unrestored, format_destination
+from splitbrain.harness.store.trials import AT_ONCE, Injection, TrialLog, describe_unrestored, format_destination, read_trials
 
 CHECKER = "scenarios"
 BROKEN_RULE = "broken-rule"
@@ -70,6 +71,11 @@ class Triage(NamedTuple):
     violations: list[Finding]
     doubted: list[tuple[Finding, Reason]]
     warnings: list[Finding]
+
+
+def check_stored_trials(folder: Path, check: Callable[[Path], Results]) -> Results:
+    """Return the results of the run of scenarios in a folder. It has no runs inside it to `check`."""
+    return check_trials(read_trials(folder), str(folder))
 
 
 def check_trials(log: TrialLog, path: str) -> Results:
