@@ -6,13 +6,15 @@ import re
 from collections.abc import Collection, Mapping
 
 from splitbrain.harness.clusters.detection import DetectedSystem, can_detect, detect_instances, detect_systems
-from splitbrain.harness.clusters.services import APPLICATION_KINDS, WEB_PROXIES, get_service_name, map_services
+from splitbrain.harness.clusters.known_stores import MEMORY_CACHES
+from splitbrain.harness.clusters.services import APPLICATION_KINDS, get_service_name, map_services
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.entry_point import ApplicationLayout
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.util.proxies import CACHING_PROXIES, WEB_PROXIES
 
 COORDINATORS = ("etcd", "zookeeper")
-PURE_CACHES = ("memcached", "varnishd")
+PURE_CACHES = MEMORY_CACHES | (WEB_PROXIES & CACHING_PROXIES)
 CACHES_AND_BROKERS = ("redis", "rabbitmq", "kafka", "nats", "opensearch", "s3", *COORDINATORS)  # beside a database, rarely the main store
 
 

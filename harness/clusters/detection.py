@@ -20,8 +20,7 @@ from splitbrain.harness.core.protocols.target import Node, Target, get_declared_
 from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.target_loading import load_target_class, register_option_secrets
 from splitbrain.harness.core.util.launchers import INIT_PROGRAMS
-
-PROXIES = ("haproxy", "pgbouncer", "pgpool", "odyssey", "pgcat", "proxysql", "maxscale", "mysqlrouter", "nutcracker", "envoy")
+from splitbrain.harness.core.util.proxies import DATABASE_PROXIES
 
 
 class DetectedSystem(NamedTuple):
@@ -195,7 +194,7 @@ def select_instance_nodes(nodes: Sequence[Node], instances: Mapping[str, Instanc
 
 def find_proxy_program(container: Container) -> str:
     """Return the database proxy that runs in the container, or "". It need not be the first process, which may be an init or a shell."""
-    return next((program for program in _list_programs(container) if program in PROXIES), "")
+    return next((program for program in _list_programs(container) if program in DATABASE_PROXIES), "")
 
 
 def _list_programs(container: Container) -> list[str]:

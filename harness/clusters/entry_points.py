@@ -10,24 +10,17 @@ from collections.abc import Collection, Mapping, Sequence
 import msgspec
 
 from splitbrain.harness.clusters.detection import DetectedSystem, find_proxy_program
-from splitbrain.harness.clusters.services import ADDRESS_MANAGERS, IDLE_PROGRAMS, WEB_PROXIES, get_service_name, list_lasting_programs
+from splitbrain.harness.clusters.services import ADDRESS_MANAGERS, IDLE_PROGRAMS, get_service_name, list_lasting_programs
 from splitbrain.harness.core.aliases import list_node_aliases, normalize_name, resolve_name
 from splitbrain.harness.core.errors import StartingError, UsageError
 from splitbrain.harness.core.protocols.cluster import ExcludedContainer
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.util.proxies import PROXIES, ROUTERS, WEB_PROXIES
 
 VIA_FORMAT = re.compile(r"(?P<name>[\w.-]+)(?::(?P<port>[0-9]{1,5}))?")
 INTERPRETER = re.compile(r"python[\d.]*|node|ruby|perl|java")
 UNTOUCHED = "nothing was touched"
-# These programs also listen on ports for administration, so their usual port for clients is preferred.
-USUAL_PORTS = {"pgbouncer": 6432, "pgcat": 6432, "pgpool": 9999, "proxysql": 6033, "mysqlrouter": 6446}
-TARGETS_BY_PROGRAM = {  # for proxies that speak one protocol
-    **dict.fromkeys(("pgbouncer", "pgpool", "odyssey", "pgcat"), ("postgres",)),
-    **dict.fromkeys(("proxysql", "maxscale", "mysqlrouter"), ("mysql", "mariadb")),
-    "nutcracker": ("redis",),
-    "mongos": ("mongodb",),
-}
 
 
 class Via(msgspec.Struct, frozen=True):
@@ -68,7 +61,7 @@ def parse_via(text: str) -> Via:
 def find_entry_program(container: Container) -> str:
     """Return the known proxy or router that runs in the container, or "". A web server counts only if nothing else works there."""
     programs = list_lasting_programs(container) - ADDRESS_MANAGERS
-    if len(programs) == 1 and programs <= {*WEB_PROXIES, "mongos"}:
+    if len(programs) == 1 and programs <= WEB_PROXIES | ROUTERS:
         return programs.pop()
     return find_proxy_program(container)
 
@@ -119,7 +112,8 @@ def choose_port(via: Via, container: Container, server_ports: Collection[int]) -
 
 def list_client_ports(container: Container, server_ports: Collection[int]) -> list[int]:
     """Return the ports of an entry point that may be meant for clients: the servers' or its program's usual one, or else all."""
-    usual = {*server_ports, USUAL_PORTS.get(find_entry_program(container))}
+    proxy = PROXIES.get(find_entry_program(container))
+    usual = {*server_ports, proxy.port if proxy else None}
     return [port for port in container.ports if port in usual] or list(container.ports)
 
 
@@ -152,8 +146,8 @@ def list_entry_points(system: DetectedSystem, containers: Mapping[str, Container
         program = find_entry_program(container)
         if not program or not container.ports or node in servers:
             continue
-        if program in TARGETS_BY_PROGRAM:
-            fits = system.target in TARGETS_BY_PROGRAM[program]
+        if targets := PROXIES[program].targets:
+            fits = system.target in targets
         else:
             fits = not server_ports.isdisjoint(container.ports) or _may_lead_to(node, servers, containers)
         if fits:

@@ -12,27 +12,15 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 import msgspec
 
-from splitbrain.harness.clusters.detection import PROXIES, DetectedSystem, detect_systems
+from splitbrain.harness.clusters.detection import DetectedSystem, detect_systems
+from splitbrain.harness.clusters.known_stores import DATABASE_PROGRAMS, find_java_store
+from splitbrain.harness.clusters.known_tools import TOOLS
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.util.launchers import INIT_PROGRAMS, SHELLS
+from splitbrain.harness.core.util.proxies import DATABASE_PROXIES, WEB_PROXIES
 
-WEB_PROXIES = ("nginx", "traefik", "caddy", "varnishd")
 ADDRESS_MANAGERS = {"keepalived", "ucarp", "vip-manager"}  # these move a floating address between containers
 CONFIG_WRITERS = {"confd", "consul-template", "docker-gen"}  # these keep the settings of a proxy up to date
-OTHER_DATABASES = (  # also brokers and caches; a target may not exist for them, or may not detect them
-    *("postgres", "mysqld", "mariadbd", "mongod", "mongos", "redis-server", "redis-sentinel", "valkey-server", "memcached", "etcd"),
-    *("rabbitmq-server", "nats-server", "mosquitto", "beanstalkd", "cockroach", "clickhouse-server", "influxd", "sqlservr", "scylla"),
-    *("keydb-server", "dragonfly", "kvrocks", "redpanda", "qdrant", "weaviate", "milvus", "meilisearch", "typesense-server"),
-    *("arangod", "rethinkdb", "surreal", "influxdb3", "victoria-metrics-prod", "tikv-server", "yb-tserver", "nsqd"),
-)
-MEMORY_CACHES = ("memcached",)
-JAVA_DATABASES = re.compile(r"kafka\.Kafka|(org\.(elasticsearch|opensearch|neo4j|apache\.(cassandra|zookeeper|pulsar))|com\.neo4j)\..*")
-TOOLS = re.compile(  # monitors, admin UIs, mail catchers and backups
-    r"exporter|prometheus|grafana|jaeger|otelcol|telegraf|cadvisor|netdata|datadog|pghero|pgwatch|pmm-|(file|metric)beat|\bmonitor(ing)?\b"
-    r"|adminer|pgadmin|pgweb|phpmyadmin|dbgate|cloudbeaver|redis-?insight|redis-commander|mongo-express|kibana|opensearch-dashboards"
-    r"|kafka-ui|kafdrop|akhq|redpandadata/console|zoonavigator|etcdkeeper|mher/flower|bull-?board"
-    r"|mailhog|mailpit|[ _-]backups?\b|^backups?\b"
-)
 IDLE_PROGRAMS = {*SHELLS, *INIT_PROGRAMS, "busybox", "sleep", "tail", "psql", "redis-cli", "mysql"}
 PROBE_PROGRAMS = {  # what health checks run; `runc` is any of them just before it starts
     *("curl", "wget", "nc", "ncat", "netcat", "openssl", "mongosh", "mongo", "pg_isready", "mysqladmin", "mariadb-admin", "varnishadm"),
@@ -115,16 +103,16 @@ def _classify(container: Container, talks: bool) -> tuple[str, str]:
     active = [program for program in programs if program not in IDLE_PROGRAMS]
     program = next(iter(active or programs), "")
     words = [word for argv in container.processes for word in argv]
-    if database := next((each for each in programs if each in OTHER_DATABASES), ""):
+    if database := next((each for each in programs if each in DATABASE_PROGRAMS), ""):
         return "database", database
-    if any(JAVA_DATABASES.fullmatch(word) for word in words) or ("beam.smp" in programs and "rabbit" in words):
+    if find_java_store(container.processes) or ("beam.smp" in programs and "rabbit" in words):
         return "database", "rabbitmq" if "rabbit" in words else program
     if "beam.smp" in programs and "couchdb" in words:
         return "database", "couchdb"
     if TOOLS.search(f"{container.service} {container.image} {program}".lower()):
         return "tool", program
     lasting = list_lasting_programs(container) - CONFIG_WRITERS
-    if lasting and lasting <= {*WEB_PROXIES, *PROXIES, *ADDRESS_MANAGERS}:
+    if lasting and lasting <= {*WEB_PROXIES, *DATABASE_PROXIES, *ADDRESS_MANAGERS}:
         return "proxy", min(lasting) if program in CONFIG_WRITERS else program
     return "server" if container.ports else "worker" if talks and active else "other", program
 

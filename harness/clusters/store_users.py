@@ -7,8 +7,8 @@ from collections.abc import Collection, Mapping
 
 from splitbrain.harness.clusters.connections import names_host
 from splitbrain.harness.clusters.detection import detect_systems
+from splitbrain.harness.clusters.known_tools import is_side_tool
 from splitbrain.harness.clusters.services import Service, get_service_name, list_lasting_programs, map_services
-from splitbrain.harness.clusters.stores import is_side_tool
 from splitbrain.harness.core.protocols.containers import Container
 
 PAUSE_IN_LOOP = re.compile(r"(\S*/)?sleep \d{1,3}(\.\d+)?s?")  # a script that works in rounds spends most of its time there

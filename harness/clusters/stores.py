@@ -20,51 +20,21 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from splitbrain.harness.clusters.attached.data_folders import ANONYMOUS_VOLUME, CODE_MOUNT, DATA_WORD, SIDE_FOLDER, is_within
 from splitbrain.harness.clusters.attached.restart_risks import DATA_PATH
-from splitbrain.harness.clusters.detection import PROXIES, DetectedSystem
-from splitbrain.harness.clusters.services import MEMORY_CACHES, TOOLS, Service, map_services
+from splitbrain.harness.clusters.detection import DetectedSystem
+from splitbrain.harness.clusters.known_stores import CACHES_AND_BROKERS, COORDINATORS, MEMORY_CACHES, TRANSIENT_BY_DEFAULT, find_java_store
+from splitbrain.harness.clusters.known_tools import FEEDER, is_operators_tool
+from splitbrain.harness.clusters.services import Service, map_services
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.recreation import Backing
+from splitbrain.harness.core.util.proxies import DATABASE_PROXIES
 
-CACHES_AND_BROKERS = re.compile(r"redis|valkey|keydb|dragonfly|memcached|rabbitmq|kafka|redpanda|nats|mosquitto|beanstalkd|nsqd")
-TRANSIENT_BY_DEFAULT = ("mosquitto", "beanstalkd")
 ONLY_FILES = "its files, such as uploads, make it no store"
-COORDINATORS = ("etcd", "zookeeper", "consul")  # a cluster keeps only its metadata in these
-# Whole words in the name of a service, an image or a program, besides those of `TOOLS`.
-OPERATORS_TOOL = re.compile(
-    r"\b(loki|tempo|mimir|thanos|alertmanager|pushgateway|promtail|alloy|telegraf|chronograf|victoria ?metrics|graphite|statsd|zipkin|otel"
-    r"|kibana|logstash|fluentd|fluent bit|(file|metric)beat|graylog|netdata|cadvisor|uptime kuma|dozzle|flower|pghero|clamav"
-    r"|portainer|watchtower|certbot|acme companion|cloudbeaver|dbgate|redis insight|cerebro|sqlpad|elasticvue|gatus"
-    r"|maildev|mailcatcher|mailcrab|smtp dev|inbucket|greenmail|(pg)?backups?|pgbackrest|pgbackweb|barman|restic|duplicati|ofelia)\b"
-)
-WEB_PROXY = re.compile(r"\b(traefik|caddy|nginx)\b")
-FEEDER = re.compile(r"telegraf|logstash|fluent|(file|metric)beat|graylog|jaeger|zipkin|otel|statsd")  # these fill a database
 # Words in the path of files that an application only keeps or serves.
 PLAIN_FILES = re.compile(
     r"upload|media|static|assets|attachment|avatar|images|photos|backup|cache|models|cert|letsencrypt|node_modules|venv"
 )
 BOOKKEEPING = re.compile(r"^/(run|var/lib/(rpm|nginx))\b|(\b|_)cache\b|celerybeat|/(cert|key)\d\.db")
-
-
-def is_operators_tool(name: str, image: str = "") -> bool:
-    """Return whether the name of a service or a program, or its image, is that of a tool or a proxy, which holds no data of the project."""
-    return is_side_tool(name, image) or WEB_PROXY.search(_split_words(_describe_names(name, image))) is not None
-
-
-def is_side_tool(name: str, image: str = "") -> bool:
-    """Return whether it is that of a tool which serves no user of the project, such as a monitor, an admin UI or a backup."""
-    text = _describe_names(name, image)
-    return bool(TOOLS.search(text) or OPERATORS_TOOL.search(_split_words(text)))
-
-
-def _describe_names(name: str, image: str) -> str:
-    repository = re.sub(r"(:[^/]*)?(@.*)?$", "", image)
-    is_named_after_project = "/" not in repository and repository.endswith(name)  # as are the images that Compose builds
-    return (name if is_named_after_project else f"{name} {repository}").lower()
-
-
-def _split_words(text: str) -> str:
-    return re.sub(r"[^a-z]+", " ", text)
 
 
 class StoreFinder:
@@ -126,7 +96,7 @@ class StoreFinder:
         if any(self._select_own(each, each.database_files) for each in own):
             return True
         used = self._list_used_databases(service)
-        if not all(map(CACHES_AND_BROKERS.match, used)):
+        if not all(name.startswith(CACHES_AND_BROKERS) for name in used):
             return False
         if any(map(self._keeps_data_open, own)):
             return True
@@ -139,10 +109,14 @@ class StoreFinder:
         return [other for other in self._services.values() if (other.name, service.name) in self._uses]
 
     def _list_used_databases(self, service: Service) -> list[str]:
-        """Return the programs of the databases that it uses, and of their proxies."""
+        """Return the names of the databases that it uses, and of their proxies."""
         called = [other for other in self._services.values() if (service.name, other.name) in self._uses]
-        programs = [other.runs.lower() for other in called if other.kind == "database" or other.runs in PROXIES]
-        return [program for program in programs if program not in COORDINATORS]
+        names = [self._name_database(other) for other in called if other.kind == "database" or other.runs in DATABASE_PROXIES]
+        return [name for name in names if name not in COORDINATORS]
+
+    def _name_database(self, service: Service) -> str:
+        store = find_java_store(self.list_containers(service)[0].processes) if service.runs == "java" else None
+        return (store.name if store else service.runs).lower()
 
     def _keeps_data_open(self, container: Container) -> bool:
         volumes = self._list_volumes(container)

@@ -21,10 +21,10 @@ from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.secret_search import register_settings
 from splitbrain.harness.core.util.deadlines import Deadline
+from splitbrain.harness.core.util.proxies import PLAIN_PROXIES
 from splitbrain.harness.scenarios.rules import suggest
 from splitbrain.harness.scenarios.templates import Lookup, QueryTemplate, StepError
 
-PROXIES = ("nginx", "nginx:", "haproxy", "envoy", "traefik", "caddy", "pgbouncer")
 START_TIMEOUT_S = 60.0
 RECONNECT_TIMEOUT_S = 15.0
 POLL_S = 0.05
@@ -153,8 +153,8 @@ class Application(ABC):
         return {service for name, service in self._services.items() if self._is_proxy(name)}
 
     def _is_proxy(self, name: str) -> bool:
-        container = self.containers[name]
-        return bool(container.process(*PROXIES)) and len({os.path.basename(argv[0]) for argv in container.processes}) == 1
+        programs = {os.path.basename(argv[0]) for argv in self.containers[name].processes if argv}
+        return len(programs) == 1 and programs.pop().rstrip(":") in PLAIN_PROXIES
 
     def explain_no_crash(self, service: str) -> str:
         """Return why a service's containers are not crashed, or "" if they may be."""

@@ -8,9 +8,9 @@ import re
 import shlex
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
 
 from splitbrain.harness.clusters.entry_points import find_entry_program
+from splitbrain.harness.clusters.known_stores import STORE_OF_PROGRAM, KnownStore
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.util.launchers import INIT_PROGRAMS, SHELLS
 
@@ -32,40 +32,7 @@ HTTP_STEPS = (
     "# Or commands, which run in each node's container:",
     *(f"# {step}" for step in COMMAND_STEPS),
 )
-
-
-class KnownServer(NamedTuple):
-    """A server without a target, whose clients do not speak HTTP. A broker has a `workload`, since it has no keys to write and read."""
-
-    name: str
-    port: int
-    workload: str = ""
-
-
-SERVERS_WITHOUT_HTTP = {  # by program or main class
-    "asd": KnownServer("Aerospike", 3000),
-    "cockroach": KnownServer("CockroachDB", 26257),
-    "dragonfly": KnownServer("Dragonfly", 6379),
-    "fdbserver": KnownServer("FoundationDB", 4500),
-    "keydb-server": KnownServer("KeyDB", 6379),
-    "memcached": KnownServer("Memcached", 11211),
-    "org.apache.cassandra.service.CassandraDaemon": KnownServer("Cassandra", 9042),
-    "rethinkdb": KnownServer("RethinkDB", 28015),
-    "scylla": KnownServer("ScyllaDB", 9042),
-    "sqlservr": KnownServer("SQL Server", 1433),
-    "tidb-server": KnownServer("TiDB", 4000),
-    "tikv-server": KnownServer("TiKV", 20160),
-    "tnslsnr": KnownServer("Oracle Database", 1521),
-    "yb-tserver": KnownServer("YugabyteDB", 5433),
-    "activemq.jar": KnownServer("ActiveMQ", 61616, "ack-queue"),
-    "beanstalkd": KnownServer("Beanstalkd", 11300, "ack-queue"),
-    "mosquitto": KnownServer("Mosquitto", 1883, "ack-queue"),
-    "nsqd": KnownServer("NSQ", 4150, "ack-queue"),
-    "org.apache.activemq.artemis.boot.Artemis": KnownServer("ActiveMQ Artemis", 61616, "ack-queue"),
-    "org.apache.pulsar.PulsarBrokerStarter": KnownServer("Pulsar", 6650, "ack-queue"),
-    "org.apache.pulsar.PulsarStandaloneStarter": KnownServer("Pulsar", 6650, "ack-queue"),
-    "redpanda": KnownServer("Redpanda", 9092, "log"),
-}
+SERVERS_WITHOUT_HTTP = {program: store for program, store in STORE_OF_PROGRAM.items() if store.port}
 PROGRAM_GUIDE = "docs/guides/any-language.md"
 ADDRESS_ADVICE = "It must connect only to the addresses that it is given: in a copy, one that a server advertises may be the original's."
 
@@ -107,7 +74,7 @@ def format_starting_file(containers: Iterable[Container], project_options: Seque
     ]
 
 
-def _find_server_without_http(members: Sequence[Container]) -> KnownServer | None:
+def _find_server_without_http(members: Sequence[Container]) -> KnownStore | None:
     """Only Java's arguments count, since another program's may just name a host."""
     for argv in (argv for member in members for argv in member.processes if argv):
         program, *arguments = map(os.path.basename, argv)
@@ -117,7 +84,7 @@ def _find_server_without_http(members: Sequence[Container]) -> KnownServer | Non
     return None
 
 
-def _advise_on_broker(broker: KnownServer) -> list[str]:
+def _advise_on_broker(broker: KnownStore) -> list[str]:
     return [
         f"To test {broker.name}, write a client program for the workload {broker.workload} and port {broker.port} ({PROGRAM_GUIDE}).",
         ADDRESS_ADVICE,

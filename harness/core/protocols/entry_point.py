@@ -6,11 +6,10 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.util.proxies import SESSION_PROXIES
 
 VIA = "via entry point"  # the key in a client's options that holds the `EntryPoint`; with its spaces, it is no target's option
 FLOATING_NODE = "vip"  # the node of operations that are sent to a floating address, since any container may answer them
-# These give each client a server session of its own, which is reset or closed afterwards.
-SESSION_PROXIES = frozenset({"pgpool", "haproxy", "nginx", "envoy", "traefik"})
 
 
 class ApplicationLayout(NamedTuple):

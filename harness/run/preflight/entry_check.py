@@ -12,7 +12,6 @@ import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 
 from splitbrain.harness.clusters.attached.run_data import data_prefix
-from splitbrain.harness.clusters.services import WEB_PROXIES
 from splitbrain.harness.core.error_words import explain_error, name_error
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import Emit, Say
@@ -22,6 +21,7 @@ from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.util.proxies import WEB_PROXIES
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.run.clients.client_routes import EntryRoutes
 from splitbrain.harness.run.planning.setup import Setup

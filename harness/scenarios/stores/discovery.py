@@ -11,6 +11,7 @@ from types import ModuleType
 from typing import NamedTuple
 
 from splitbrain.harness.clusters.detection import DetectedSystem, detect_systems
+from splitbrain.harness.clusters.known_stores import STORE_OF_PROGRAM
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.scenarios.application import Application
@@ -37,36 +38,10 @@ OBSERVERS = {  # by target, which is also the name of the driver's extra
 }
 SQL_TARGETS = ("postgres", "mariadb")  # the modules of the others have a function `read_role`
 BROKERS = ("kafka", "nats", "rabbitmq")  # what they hold is seen as messages
-OTHER_DATABASES = {  # a program or main class that no target detects -> its product
-    "arangod": "ArangoDB",
-    "clickhouse-server": "ClickHouse",
-    "cockroach": "CockroachDB",
-    "couchdb": "CouchDB",
-    "dragonfly": "Dragonfly",
-    "DynamoDBLocal.jar": "DynamoDB",
-    "influxd": "InfluxDB",
-    "keydb-server": "KeyDB",
-    "meilisearch": "Meilisearch",
-    "org.apache.cassandra.service.CassandraDaemon": "Cassandra",
-    "org.elasticsearch.bootstrap.Elasticsearch": "Elasticsearch",
-    "org.neo4j.server.CommunityEntryPoint": "Neo4j",
-    "org.neo4j.server.Neo4jCommunity": "Neo4j",
-    "com.neo4j.server.enterprise.EnterpriseEntryPoint": "Neo4j",
-    "qdrant": "Qdrant",
-    "rethinkdb": "RethinkDB",
-    "scylla": "ScyllaDB",
-    "sqlservr": "SQL Server",
-    "surreal": "SurrealDB",
-    "tidb-server": "TiDB",
-    "tnslsnr": "Oracle Database",
-    "typesense-server": "Typesense",
-    "weaviate": "Weaviate",
-    "yb-tserver": "YugabyteDB",
-}
-OTHER_SERVERS = (  # brokers and object stores that no target detects; what they get is seen as messages
-    *("kafka.Kafka", "kafka.docker.KafkaDockerWrapper", "redpanda", "org.apache.pulsar.PulsarStandaloneStarter", "activemq.jar"),
-    *("org.apache.activemq.artemis.boot.Artemis", "mosquitto", "nsqd", "beanstalkd", "minio", "weed"),
-)
+UNDETECTED = {program: store for program, store in STORE_OF_PROGRAM.items() if not store.is_detected and store.persists != "never"}
+OTHER_DATABASES = {program: store.name for program, store in UNDETECTED.items() if store.kind in ("database", "cache")}
+# What these get is seen as messages.
+OTHER_SERVERS = tuple(program for program, store in UNDETECTED.items() if store.kind in ("broker", "object store"))
 TOOLS = ("mailpit", "grafana", "grafana-server")  # their SQLite files are not the application's data
 SQLITE_SETTING = re.compile(r"(?:jdbc:)?sqlite3?(?:\+\w+)?:.*|(?:django\.db\.backends\.)?sqlite3?|\S+\.sqlite3?", re.IGNORECASE)
 DATABASE_URL = re.compile(

@@ -4,7 +4,8 @@ import pytest
 
 from splitbrain import Container
 from splitbrain.harness.clusters.detection import detect_systems
-from splitbrain.harness.clusters.stores import StoreFinder, is_operators_tool
+from splitbrain.harness.clusters.known_tools import is_operators_tool
+from splitbrain.harness.clusters.stores import StoreFinder
 from splitbrain.harness.core.protocols.copies import Copy
 
 POSTGRES_DATA, ANONYMOUS = "/var/lib/postgresql/data", "0f" * 32
@@ -12,7 +13,8 @@ POSTGRES_DATA, ANONYMOUS = "/var/lib/postgresql/data", "0f" * 32
 
 def make(name, program, *volumes, ports=(8000,), **facts):
     sources = facts.pop("mount_sources", {path: f"{name}{path}" for path in volumes})
-    return Container(name=name, service=name, processes=((program,),), ports=ports, volumes=tuple(sources), mount_sources=sources, **facts)
+    processes = (tuple(program.split()),)
+    return Container(name=name, service=name, processes=processes, ports=ports, volumes=tuple(sources), mount_sources=sources, **facts)
 
 
 def list_stores(*others, copy=None):
@@ -80,3 +82,18 @@ def test_the_file_of_a_copy_counts_too(file):
 @pytest.mark.parametrize(("name", "image"), [("temporal", "temporalio/server"), ("ledger", "acme/ledger:nginx"), ("locky", "")])
 def test_a_part_of_a_word_or_a_tag_makes_no_tool(name, image):
     assert not is_operators_tool(name, image)
+
+
+@pytest.mark.parametrize(
+    ("program", "stores"),
+    [
+        ("java -jar /opt/activemq/bin/activemq.jar start", ["it", "used"]),
+        ("java org.apache.pulsar.PulsarStandaloneStarter", ["it", "used"]),
+        ("java org.apache.cassandra.service.CassandraDaemon", ["used"]),
+        ("fdbserver", ["used"]),
+        ("java -cp /lib/org.neo4j.driver.jar com.shop.Main", ["it"]),
+    ],
+)
+def test_a_service_with_open_data_files_is_a_store_unless_it_uses_a_database(program, stores):
+    ledger = make("it", "ledgerd", "/ledger", open_data_files=("/ledger/1.log",), calls=("used",))
+    assert list_stores(ledger, make("used", program)) == stores

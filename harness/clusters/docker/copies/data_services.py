@@ -12,17 +12,10 @@ from collections.abc import Collection
 
 from splitbrain.harness.clusters.attached.restart_risks import DATA_PATH
 from splitbrain.harness.clusters.docker.copies.blueprint import Model
-from splitbrain.harness.clusters.services import OTHER_DATABASES
-from splitbrain.harness.clusters.stores import is_operators_tool
+from splitbrain.harness.clusters.known_stores import DATABASE_PROGRAMS, KNOWN_STORES
+from splitbrain.harness.clusters.known_tools import is_operators_tool
 
-# Words in the names of stores, brokers, and the managers of their failovers.
-PRODUCT = re.compile(
-    r"postgres(ql)?|postgis|pgvector|pgvecto|pgautoupgrade|timescaledb|citus|patroni|spilo|stolon|repmgr|pgpool|cockroach(db)?|yugabyte(db)?"
-    r"|mysql|mariadb|percona|galera|maxscale|tidb|tikv|mssql|mongo(db)?|ferretdb|couchdb|couchbase|cassandra|scylla(db)?"
-    r"|redis|valkey|keydb|dragonfly(db)?|sentinel|memcached|etcd|consul|zookeeper|kafka|redpanda|pulsar|rabbitmq|nats|mosquitto"
-    r"|elasticsearch|opensearch|solr|meilisearch|typesense|qdrant|weaviate|milvus|neo4j|arangodb|clickhouse|influxdb|minio|seaweedfs"
-    r"|rethinkdb|surrealdb|kvrocks|beanstalkd"
-)
+PRODUCT = re.compile("|".join(store.words for store in KNOWN_STORES if store.words))
 MYSQL_ORCHESTRATOR = "openarkcode/orchestrator"  # its name alone is too common
 GENERAL_NAME = re.compile(r"db|database")
 # Words in the names of what only works with such a product.
@@ -71,7 +64,7 @@ def owns_server_folder(services: Model, name: str) -> bool:
 
 
 def _is_known_store(name: str, service: Model) -> bool:
-    if _read_program(service) in OTHER_DATABASES:
+    if _read_program(service) in DATABASE_PROGRAMS:
         return True
     if MYSQL_ORCHESTRATOR in service.get("image", ""):
         return True
