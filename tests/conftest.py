@@ -33,20 +33,35 @@ os.environ["SPLITBRAIN_KERNELS"] = "compile"
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection():
-    """Collect garbage rarely while the tests are collected. They are nearly a million objects, and one search of them takes a second."""
-    thresholds = gc.get_threshold()
-    gc.set_threshold(100_000, 50, 1000)
+    """Keep the collected tests from the garbage collector. They are nearly a million objects, and one search of them takes a second."""
+    gc.set_threshold(100_000, 50, 1000)  # as in the command
     try:
         return (yield)
     finally:
-        gc.set_threshold(*thresholds)
+        gc.freeze()
+        gc.unfreeze = lambda: None  # a run calls it after its load
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item):
-    """Do not fork for each checker in a test without a cluster. A fixture could not do this for the fixtures of a module."""
-    with contextlib.nullcontext() if is_cluster(item) or item.get_closest_marker("forks") else check_inline():
+    """Prepare a test without a cluster. Fixtures would take longer than most tests, and would not cover those of a module."""
+    if is_cluster(item):
         return (yield)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("SPLITBRAIN_SLOWDOWN", "1")  # time limits do not grow with the load, so messages that quote one are stable
+        _imitate_restart_trial(patch)
+        if not item.get_closest_marker("forks"):
+            check_inline(patch)
+        return (yield)
+
+
+def _imitate_restart_trial(patch):
+    """Let imitated projects return whole from restarts. The trial's own tests undo this."""
+    from splitbrain.harness.core.restart_evidence import RestartEvidence
+    from splitbrain.harness.run.preparation import facts, preview
+
+    for module in (facts, preview):
+        patch.setattr(module, "gather_evidence", lambda *_: RestartEvidence(""))
 
 
 def pytest_runtest_setup(item):
@@ -67,24 +82,7 @@ def _provide_base_image():
 
 
 @pytest.fixture(autouse=True)
-def _fix_time_limits(request, monkeypatch):
-    """Stop time limits from growing with the machine's load in tests without a cluster, so messages that quote a limit are stable."""
-    if not is_cluster(request.node):
-        monkeypatch.setenv("SPLITBRAIN_SLOWDOWN", "1")
-
-
-@pytest.fixture(autouse=True)
-def _imitate_restart_trial(request, monkeypatch):
-    """Let the imitated projects of tests without a cluster return whole from restarts. The trial's own tests override this fixture."""
-    if not is_cluster(request.node):
-        from splitbrain.harness.core.restart_evidence import RestartEvidence
-
-        for module in ("facts", "preview"):
-            monkeypatch.setattr(f"splitbrain.harness.run.preparation.{module}.gather_evidence", lambda *_: RestartEvidence(""))
-
-
-@pytest.fixture(autouse=True)
-def _forget_secrets():
+def _forget_secrets(monkeypatch):  # so a test's patches also last until its other fixtures have ended
     """Forget the secrets that a test has registered. A password such as `x` would be masked in all later tests of its process."""
     from splitbrain.harness.core.masking import clear_secrets, get_registered_secrets, register_secrets
 

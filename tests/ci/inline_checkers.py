@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import contextvars
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 import msgspec
 import pytest
@@ -18,12 +18,9 @@ from splitbrain.harness.core.verdict import Verdict
 run_in_children = budget._run_in_children
 
 
-@contextlib.contextmanager
-def check_inline() -> Iterator[None]:
-    """Replace the product's runner of checkers for a block."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(budget, "_run_in_children", run_inline)
-        yield
+def check_inline(patch: pytest.MonkeyPatch) -> None:
+    """Replace the product's runner of checkers."""
+    patch.setattr(budget, "_run_in_children", run_inline)
 
 
 def run_inline(jobs: Sequence[budget.Job], timeout_s: float, memory_mb: int, at_once: int) -> dict[str, Verdict]:

@@ -50,6 +50,7 @@ class Isolation:
     def __init__(self, is_quick_session):
         self.is_quick_session = is_quick_session
         self.folder = create_folder()
+        self.log = self.folder / refusals.LOG
         self.hook = refusals.Refusals(str(self.folder), is_active=False)
         self.variables = {"DOCKER_HOST": f"unix://{self.folder / refusals.ENGINE}", "SPLITBRAIN_CACHE": str(self.folder / "cache")}
         self.replaced = {}
@@ -77,10 +78,10 @@ class Isolation:
                 os.environ.pop(name, None)
 
     def _take_attempts(self):
-        log = self.folder / refusals.LOG
-        lines = log.read_text().splitlines()
-        if lines:
-            log.write_text("")
+        if not self.log.stat().st_size:
+            return []
+        lines = self.log.read_text().splitlines()
+        self.log.write_text("")
         return list(dict.fromkeys(lines))
 
     def pytest_collectstart(self):

@@ -73,7 +73,8 @@ class Runner:
         if tier := self.config.option.tier:
             return {item.nodeid for item in items if choose_tier(list_markers(item)) <= tier}
         named = list_named_files(self.config)
-        return {item.nodeid for item in items if choose_tier(list_markers(item)) is Tier.QUICK or item.path.resolve() in named}
+        whole = {path for path in {item.path for item in items} if path.resolve() in named}
+        return {item.nodeid for item in items if item.path in whole or choose_tier(list_markers(item)) is Tier.QUICK}
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item):

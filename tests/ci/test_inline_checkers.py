@@ -33,9 +33,9 @@ def test_a_checker_that_raises_gives_unknown():
 
 
 @pytest.mark.forks
-def test_a_run_has_the_same_results_with_both_runners(tmp_path):
+def test_a_run_has_the_same_results_with_both_runners(tmp_path, monkeypatch):
     run = play(tmp_path, Store(fences=False), [{"fault": "pause", "target": "primary", "at": 1, "for": 4}], seconds=6)
     forked = check_path(run.folder, CheckRequest())
-    with check_inline():
-        assert check_path(run.folder, CheckRequest()).to_json() == forked.to_json()
+    check_inline(monkeypatch)
+    assert check_path(run.folder, CheckRequest()).to_json() == forked.to_json()
     assert forked.valid is False

@@ -31,8 +31,10 @@ APPLICATION_EXITS = RestartEvidence("shop_app exited", "shop_app exited")
 
 
 @pytest.fixture(autouse=True)
-def _imitate_restart_trial():
-    """Replace the fixture that would skip the code under test."""
+def real_trial(monkeypatch):
+    """Undo the imitation of tests/conftest.py, which would skip the code under test."""
+    for module in ("facts", "preview"):
+        monkeypatch.setattr(f"splitbrain.harness.run.preparation.{module}.gather_evidence", evidence.gather_evidence)
 
 
 @pytest.fixture
