@@ -27,14 +27,15 @@ from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
 from splitbrain.harness.core.protocols.consequences import Consequence
+from splitbrain.harness.core.protocols.container_membership import ContainerMembership, get_container_membership
 from splitbrain.harness.core.protocols.containers import Launch
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.node_changes import Basis
 from splitbrain.harness.core.protocols.optional import MembershipDefaults, with_defaults
-from splitbrain.harness.core.protocols.target import ContainerMembership, Node, Target
 from splitbrain.harness.core.protocols.target import Membership as Members
+from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
@@ -104,7 +105,7 @@ class Membership(Fault):
         if obstacle := await change.find_obstacle() or await self._wait_for_new_members(change.running):
             return Outcome("skipped", obstacle)
         await change.prepare()
-        members = change.running.target.container_membership() if change.name in change.holders else None
+        members = get_container_membership(change.running.target) if change.name in change.holders else None
         if members is not None:
             return await self._change_member(change, members, rng)
         outcome = await change.make()

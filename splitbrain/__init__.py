@@ -6,7 +6,8 @@ Only these names are public and stable. Every module below `splitbrain` is priva
                  UnsweptAction,
                  Compacted; its consistency model: Promise, OBJECTS, TRANSACTIONS; detection in containers: Container, Instance, Survey;
                  connection URLs: Url, Server; a store without a server: Embedded; a setting that a verdict can blame: Risk;
-                 its replication: NotLeader, Shard, SnapshotLogs, Recycling; a full disk: FullDiskActions
+                 its replication: NotLeader, Shard, SnapshotLogs, Recycling; a full disk: FullDiskActions;
+                 what it says about its settings: Limitations, SettingsReport
     invariants   over the status of a target's nodes: NeverDecreases, OneVotePerTerm, OneLeaderPerTerm, SameStateAtIndex; your own: Holds,
                  HoldsOverTime; their base class: StatusInvariant
     a workload   Workload, WorkloadContext, Completion, Require, CheckerSpec, Op, on_every_node, insist; modules: capabilities, generators
@@ -93,6 +94,8 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.target import Site as Site
     from splitbrain.harness.core.protocols.target import Target as Target
     from splitbrain.harness.core.protocols.target import Wheel as Wheel
+    from splitbrain.harness.core.protocols.target_records import Limitations as Limitations
+    from splitbrain.harness.core.protocols.target_records import SettingsReport as SettingsReport
     from splitbrain.harness.core.protocols.workload import Completion as Completion
     from splitbrain.harness.core.protocols.workload import Workload as Workload
     from splitbrain.harness.core.protocols.workload import WorkloadContext as WorkloadContext
@@ -149,6 +152,8 @@ _HOME = {
     "Invariant": "splitbrain.checkers.invariant",
     "Judged": "splitbrain.harness.testing.calls",
     "UnsweptAction": "splitbrain.harness.core.protocols.maintenance",
+    "Limitations": "splitbrain.harness.core.protocols.target_records",
+    "SettingsReport": "splitbrain.harness.core.protocols.target_records",
     "Membership": "splitbrain.harness.core.protocols.target",
     "Model": "splitbrain.harness.check.interface.protocol",
     "NeverDecreases": "splitbrain.harness.core.protocols.status",

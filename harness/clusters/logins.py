@@ -49,7 +49,7 @@ def add_rejections(rejections: Rejections) -> None:
 def adopt_logins(target: Target, instances: Mapping[str, Instance], given: Mapping[str, Any]) -> None:
     """Mask all offered logins, and give the target the likeliest one for each port. `given` has the options that the user has set.
 
-    If there are several, and the user has given none, they are left in `target.untried_logins` for `settle_logins`.
+    If there are several, and the user has given none, they are left in `target.run_facts.untried_logins` for `settle_logins`.
     """
     offers = [(node, login) for node, instance in instances.items() for login in instance.logins]
     offers.sort(key=lambda offer: offer[1].order)
@@ -65,7 +65,7 @@ def adopt_logins(target: Target, instances: Mapping[str, Instance], given: Mappi
         _use_login(target, logins[0].options)
         if len(logins) > 1:
             untried += logins
-    target.untried_logins = untried
+    target.run_facts = target.run_facts._replace(untried_logins=untried)
 
 
 def _select_credentials(given: Mapping[str, Any], port: str) -> dict[str, Any]:
@@ -105,9 +105,11 @@ async def settle_logins(target: Target, site: Site, is_copy: bool = False) -> No
 
     If all are refused, raise the AccessError for the likeliest. Only a copy, where a locked account harms nobody, is asked again later.
     """
-    for port in dict.fromkeys(login.port for login in target.untried_logins):
-        if await _settle_port(target, site, [login for login in target.untried_logins if login.port == port], is_copy):
-            target.untried_logins = [login for login in target.untried_logins if login.port != port]
+    for port in dict.fromkeys(login.port for login in target.run_facts.untried_logins):
+        if await _settle_port(target, site, [login for login in target.run_facts.untried_logins if login.port == port], is_copy):
+            target.run_facts = target.run_facts._replace(
+                untried_logins=[login for login in target.run_facts.untried_logins if login.port != port]
+            )
         if isinstance(site, ClientSite):
             site.options = target.opt
     if not is_copy and (earlier := _rejections.get(_describe_use(target, site))):
@@ -140,7 +142,7 @@ async def await_logins(target: Target, site: Site, is_copy: bool = False) -> Non
     """Settle the logins, and wait up to the target's `ready_timeout` for servers that are still starting."""
     deadline = start_ready_timeout(target)
     await settle_logins(target, site, is_copy)
-    while target.untried_logins and deadline.left():
+    while target.run_facts.untried_logins and deadline.left():
         await asyncio.sleep(RETRY_INTERVAL_S)
         await settle_logins(target, site, is_copy)
 

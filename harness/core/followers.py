@@ -39,7 +39,7 @@ async def ask_ready(target: Target, access: Access) -> str | None:
     try:
         return await call_hook(target.ready, access)
     except Definite as error:
-        is_follower = isinstance(error, NotLeader) or generalize_refusal(summarize_error(error)) in target.follower_refusals
+        is_follower = isinstance(error, NotLeader) or generalize_refusal(summarize_error(error)) in target.run_facts.follower_refusals
         if not is_follower:
             raise
         if await _is_another_serving(target, access):
@@ -68,7 +68,7 @@ async def _probe(target: Target, access: Access) -> str | Exception | None:
 
 
 async def learn_starting_refusals(target: Target, accesses: Callable[[], Sequence[Access]]) -> None:
-    """Set `target.follower_refusals` once `ready` has long succeeded on one node, and been refused by all others. Cancel it otherwise."""
+    """Set `follower_refusals` once `ready` has long succeeded on one node, and been refused by all others. Cancel it otherwise."""
     if is_built_in(target):
         return
     polls = 0
@@ -79,4 +79,4 @@ async def learn_starting_refusals(target: Target, accesses: Callable[[], Sequenc
         refusals = [summarize_error(each) for each in answers if isinstance(each, Definite) and ROLE_WORDS.search(str(each))]
         has_one_leader = None in answers and len(refusals) == len(answers) - 1
         polls = polls + 1 if has_one_leader else 0
-    target.follower_refusals = frozenset(map(generalize_refusal, refusals))
+    target.run_facts = target.run_facts._replace(follower_refusals=frozenset(map(generalize_refusal, refusals)))

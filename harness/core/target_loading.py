@@ -14,7 +14,19 @@ from splitbrain.harness.core.protocols.target import Target, get_declared_option
 from splitbrain.harness.core.registry import Untrusted, find, list_registered
 from splitbrain.harness.core.system_files import LOADER, has_toml_suffix
 from splitbrain.harness.core.urls import SECRET_NAME, SERVER_NAME, Server, parse_url
+from splitbrain.harness.core.util.removed_members import reject_removed_members
 from splitbrain.harness.core.util.user_code import reject_async_hooks
+
+REMOVED_MEMBERS = {  # a member that `Target` had -> what to do instead
+    "explain_write_loss": "return `sb.Limitations(write_loss=...)` from `limitations()`",
+    "explain_manual_restart": "return `sb.Limitations(manual_restart=...)` from `limitations()`",
+    "explain_no_recycling": "return `sb.Limitations(no_recycling=...)` from `limitations()`",
+    "list_caveats": "return `sb.SettingsReport(caveats=...)` from `report_settings()`",
+    "list_assumptions": "return `sb.SettingsReport(assumptions=...)` from `report_settings()`",
+    "list_overrides": "return `sb.SettingsReport(overrides=...)` from `report_settings()`",
+    "find_unsynced_replicas": "name a missing fsync as a `Risk` with the mechanism power-cut",
+    **dict.fromkeys(("conduct", "draw_faults", "fixed_load", "network", "matrix", "quorum", "downgrades"), "delete it"),
+}
 
 
 def load_target_class(name: str) -> type[Target]:
@@ -26,6 +38,7 @@ def load_target_class(name: str) -> type[Target]:
     if not (isinstance(cls, type) and issubclass(cls, Target)):
         raise UsageError(f"{name} is not a target", way_out="a target is a subclass of splitbrain.Target; see examples/")
     reject_async_hooks(cls, Target)
+    reject_removed_members(cls, REMOVED_MEMBERS)
     return cls
 
 
@@ -61,7 +74,7 @@ def create_target_for_urls(cls: type[Target], given: Mapping[str, Any], urls: Se
         servers[at] = server._replace(options={**unset, **options, SERVER_NAME: server.host, **own})
         _register_server_secrets(cls, servers[at])
     target = cls(servers[0].options)
-    target.servers = servers
+    target.run_facts = target.run_facts._replace(servers=servers)
     return target
 
 

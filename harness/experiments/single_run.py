@@ -32,6 +32,7 @@ from splitbrain.harness.core.errors import (
 )
 from splitbrain.harness.core.masking import get_registered_secrets, mask, register_secrets
 from splitbrain.harness.core.protocols.cluster import Say
+from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.core.util.hangup import defer_hangup
 from splitbrain.harness.core.util.live_runs import mark_run_as_live
@@ -160,8 +161,8 @@ class HistoryRun:
     def execute(self, folder: Path, run_id: str) -> int:
         from splitbrain.harness.run.orchestrator import orchestrate_run
 
-        # A target may execute the whole run in its own way.
-        if (code := self.setup.target.conduct(self.setup, folder)) is not None:
+        target = self.setup.target
+        if isinstance(target, MessageTarget) and (code := target.conduct(self.setup, folder)) is not None:
             return code
         return orchestrate_run(self.setup, folder, run_id, self.quiet, self.decision)
 

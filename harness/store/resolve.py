@@ -41,8 +41,15 @@ from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Pro
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload, WorkloadContext
 from splitbrain.harness.core.registry import find, is_registered, list_registered
-from splitbrain.harness.core.target_loading import create_target_for_urls, format_target_options, load_target_class, read_target_options
+from splitbrain.harness.core.target_loading import (
+    REMOVED_MEMBERS,
+    create_target_for_urls,
+    format_target_options,
+    load_target_class,
+    read_target_options,
+)
 from splitbrain.harness.core.urls import URL_CLUSTER
+from splitbrain.harness.core.util.removed_members import reject_removed_members
 from splitbrain.harness.store.plan import Plan
 
 TRANSACTIONAL = (Transactions, RegisterTransactions, InteractiveTransactions, Bank, PredicateInserts)
@@ -58,10 +65,11 @@ def make_target(plan: Plan) -> Target:
     if not plan.frequent_snapshots and not plan.attach and "frequent_snapshots" in cls.options:
         given = {"frequent_snapshots": False, **given}
     target = create_target_for_urls(cls, given, plan.urls) if plan.urls else cls(read_target_options(cls, given))
-    target.variables = {name: value for name, value in given.items() if str(value).startswith("env:")}
+    reject_removed_members(target, REMOVED_MEMBERS)  # those that its constructor sets
+    target.run_facts = target.run_facts._replace(variables={name: value for name, value in given.items() if str(value).startswith("env:")})
     if plan.urls:
         named = [] if plan.urls[0].startswith(plan.target) else [plan.target]  # otherwise the scheme selects it
-        target.url_arguments = [*named, *plan.attach.urls, *format_target_options(cls, given)]
+        target.run_facts = target.run_facts._replace(url_arguments=[*named, *plan.attach.urls, *format_target_options(cls, given)])
     return target
 
 

@@ -19,6 +19,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
+from splitbrain.harness.core.protocols.target_records import SettingsReport
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.consul import detect, fixes, preflight, start
@@ -131,9 +132,10 @@ class Consul(Database):
             f"DELETE /v1/kv/{folder}?recurse",
         ]
 
-    def list_assumptions(self) -> Sequence[str]:
-        """Return the consistent mode, which a client must ask for in each read."""
-        return ["?consistent for reads (in the default mode, a deposed leader may answer)"] if self.opt["reads"] == "consistent" else []
+    def report_settings(self) -> SettingsReport:
+        """Report the consistent mode, which a client must ask for in each read."""
+        consistent_reads = "?consistent for reads (in the default mode, a deposed leader may answer)"
+        return SettingsReport(assumptions=[consistent_reads] if self.opt["reads"] == "consistent" else [])
 
     def snapshot_logs(self) -> SnapshotLogs:
         """Return the messages of its Raft library, in snapshot.go and raft.go."""

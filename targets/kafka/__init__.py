@@ -18,6 +18,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import BASE_OPTIONS, Access, Leaders, Node, Site
+from splitbrain.harness.core.protocols.target_records import SettingsReport
 from splitbrain.targets.database import Database
 from splitbrain.targets.kafka import detect
 from splitbrain.targets.kafka.options import CLIENT_PORT, OPTIONS
@@ -114,9 +115,12 @@ class Kafka(Database):
         if not self.opt["replicas"]:
             self.opt = {**self.opt, "replicas": self._topics.replicas}
 
-    def list_assumptions(self) -> Sequence[str]:
-        """Return acks=all, since a producer's own setting is not visible to the run."""
-        return [ALL_ACKS] if self.opt["acks"] == "all" else []
+    def report_settings(self) -> SettingsReport:
+        """Report which topics differ from the run's, and whether one replica may acknowledge records alone.
+
+        acks=all is an assumption, since a producer's own setting is not visible to the run.
+        """
+        return SettingsReport(caveats=self._topics.caveats, assumptions=[ALL_ACKS] if self.opt["acks"] == "all" else [])
 
     async def check_ready(self, access: Access) -> str | None:
         """Return None if the node has joined the cluster and caught up, else the reason."""
@@ -143,10 +147,6 @@ class Kafka(Database):
     async def read_client_risks(self, access: Access) -> Sequence[Risk]:
         """Return the risks of acks=1, and of topics that are created with too few replicas."""
         return self._topics.client_risks
-
-    def list_caveats(self) -> Sequence[str]:
-        """Say which topics differ from the run's, and whether one replica may acknowledge records alone."""
-        return self._topics.caveats
 
     async def tidy(self, site: Site, prefix: str) -> int:
         """Delete the run's topics and group through any broker."""

@@ -24,8 +24,9 @@ from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, Usa
 from splitbrain.harness.core.message import is_client
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
-from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Target
+from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.maelstrom import launch
 from splitbrain.harness.maelstrom.caller import Caller, ClientNetwork
@@ -72,7 +73,7 @@ PROBE_REQUESTS: Mapping[str, Mapping[str, Any]] = {  # requests that change no d
 NODE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,31}")
 
 
-class Maelstrom(Target):
+class Maelstrom(MessageTarget):
     """The target for nodes that speak Maelstrom's protocol."""
 
     name: ClassVar[str] = "maelstrom"
@@ -123,7 +124,7 @@ class Maelstrom(Target):
         logged_kinds = [kind for kind in str(self.opt["log"]).split(",") if kind]
         if unknown := [kind for kind in logged_kinds if kind not in KINDS]:
             raise UsageError(f"option log: unknown kind {unknown[0]!r}", way_out=f"choose from -o log={','.join(KINDS)}")
-        self.network = MessageNetwork(quality, logged_kinds)
+        self.network: MessageNetwork = MessageNetwork(quality, logged_kinds)
         self.network.on_start = self._on_node_start
         self._startup_status: dict[str, str | None] = {}  # node -> why it is not ready; None once it is
         self._all_initialised = asyncio.Event()

@@ -21,6 +21,7 @@ from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.isolation import IsolationTable
 from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
 from splitbrain.harness.core.protocols.target import Access, Leaders, Recipe, Site
+from splitbrain.harness.core.protocols.target_records import Limitations
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, TIDY_TIMEOUT_S, answers_after_pause
@@ -157,13 +158,15 @@ class Mariadb(SqlDatabase):
         """Return the recipe with Debian's packages."""
         return start.RECIPE
 
-    def explain_no_recycling(self) -> str:
-        """Load does not hasten the expiry of a binary log, and PURGE BINARY LOGS would drop what the owner's setting keeps."""
-        return "its binary log is kept for as long as binlog_expire_logs_seconds says, which no load shortens"
-
-    def explain_manual_restart(self) -> str:
-        """Galera restarts by itself only if all members have saved the same view, and a clean shutdown deletes that."""
-        return "a Galera cluster whose members have all left may need an operator" if self.opt["topology"] == "galera" else ""
+    def limitations(self) -> Limitations:
+        """Return why Galera may need an operator, and why a primary keeps its log."""
+        is_galera = self.opt["topology"] == "galera"
+        return Limitations(
+            # Galera restarts by itself only if all members have saved the same view, and a clean shutdown deletes that.
+            manual_restart="a Galera cluster whose members have all left may need an operator" if is_galera else "",
+            # Load does not hasten the expiry of a binary log, and PURGE BINARY LOGS would drop what the owner's setting keeps.
+            no_recycling="its binary log is kept for as long as binlog_expire_logs_seconds says, which no load shortens",
+        )
 
     async def find_unsupported_variants(self, access: Access) -> Sequence[str]:
         """Leave out savepoints on Galera, or if that cannot be ruled out: a rollback to one has made a member leave its cluster."""

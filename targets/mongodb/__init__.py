@@ -24,6 +24,7 @@ from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import Promise
 from splitbrain.harness.core.protocols.shards import Shard
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
+from splitbrain.harness.core.protocols.target_records import Limitations, SettingsReport
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import (
@@ -168,7 +169,11 @@ class Mongodb(Database):
         usual = {"w": self.opt["w"] or "majority", "read_concern": self.opt["read_concern"] or "local"}
         return {**self.opt, **usual, "topology": "standalone" if self._is_standalone else "replica-set"}
 
-    def list_overrides(self) -> list[str]:
+    def report_settings(self) -> SettingsReport:
+        """Report the run's write and read concerns."""
+        return SettingsReport(assumptions=self._list_assumptions(), overrides=self._list_overrides())
+
+    def _list_overrides(self) -> list[str]:
         """Return the concerns that the run sends, unless they are known to be the server's defaults."""
         chosen = [name for name in ("w", "read_concern") if name not in self._followed and not self._is_default(name)]
         overrides = [f"{name}={self.opt[name]}" for name in chosen]
@@ -176,7 +181,7 @@ class Mongodb(Database):
             overrides.append("journal=true")
         return overrides
 
-    def list_assumptions(self) -> list[str]:
+    def _list_assumptions(self) -> list[str]:
         """Return the safe parts of the write concern that an application is not known to get by default."""
         assumed = []
         if self.opt["w"] == "majority" and not self._is_default("w"):
@@ -213,9 +218,9 @@ class Mongodb(Database):
         """Return None if the node has applied everything that the primary has written so far, else what it lacks."""
         return await topology.find_lag(access)
 
-    def explain_no_recycling(self) -> str:
+    def limitations(self) -> Limitations:
         """Filling the oplog would only exceed the size that the owner has chosen, which no secondary survives."""
-        return "the oplog keeps as much as oplogSizeMB says, and a secondary that misses more must be resynced"
+        return Limitations(no_recycling="the oplog keeps as much as oplogSizeMB says, and a secondary that misses more must be resynced")
 
     def maintenance(self) -> Mapping[str, Action]:
         """Return a checkpoint, and a step-down, which only a primary with a current secondary accepts."""

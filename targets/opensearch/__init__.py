@@ -18,6 +18,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Recipe, Site
+from splitbrain.harness.core.protocols.target_records import SettingsReport
 from splitbrain.harness.core.urls import Server, Url, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import IMAGE_OPTION, PASSWORD_OPTION, Database, choose_recipe, find_run_ids, serving_nodes
@@ -179,12 +180,8 @@ class Opensearch(Database):
         self._assumed_replicas = 0 if self.opt["replicas"] == "" else replicas
         self.opt = {**self.opt, "replicas": replicas, "durability": durability}
 
-    def list_overrides(self) -> Sequence[str]:
-        """Return what `set_up` has found."""
-        return self._overrides
-
-    def list_assumptions(self) -> Sequence[str]:
-        """Return the replicas of the run's index, and how its clients read."""
+    def report_settings(self) -> SettingsReport:
+        """Report the replicas of the run's index, how its clients read, and the overrides that `set_up` has found."""
         assumptions = []
         if self._assumed_replicas:
             default = "" if self._assumed_replicas == 1 else " (the default is 1)"
@@ -193,7 +190,7 @@ class Opensearch(Database):
             assumptions.append("a refresh before each search")
         elif self.opt["reads"] == "confirmed":
             assumptions.append("an update to confirm each read (a get may be stale)")
-        return assumptions
+        return SettingsReport(assumptions=assumptions, overrides=self._overrides)
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if all copies of the run's shard have started: each then gets every write before it is acknowledged."""

@@ -20,8 +20,10 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
+from splitbrain.harness.core.protocols.private_targets import Quorum, TeachingStore
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
-from splitbrain.harness.core.protocols.target import Access, Node, Quorum, Recipe, Service, Site, Target
+from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site
+from splitbrain.harness.core.protocols.target_records import Limitations
 from splitbrain.targets.order_service.app.database import RedisError
 from splitbrain.targets.order_service.client import DatabaseClient, OrderClient
 from splitbrain.targets.order_service.patterns import OPTIONS, pattern_config
@@ -35,7 +37,7 @@ TIMEOUT_S = 1.0  # timeout of a request; below the default --op-timeout
 SETTLED_ROUNDS = 4  # number of full repairs after which some instance that reached all databases has seen every difference
 
 
-class OrderService(Target):
+class OrderService(TeachingStore):
     """The shop on any cluster that has Python and Redis."""
 
     name: ClassVar[str] = "order_service"
@@ -47,7 +49,7 @@ class OrderService(Target):
     spread: ClassVar[str] = "n1 to n3 are databases; the other nodes, at least two, are application instances"
     elections: ClassVar[bool] = False
     settle_s: float = 4.0
-    matrix: ClassVar[Path | None] = Path(__file__).parent / "matrix"
+    matrix: ClassVar[Path] = Path(__file__).parent / "matrix"
     promises: ClassVar[Sequence[Promise]] = (
         Promise(
             OBJECTS,
@@ -71,9 +73,10 @@ class OrderService(Target):
         """Return True for instances of the application; clients do not connect to the databases."""
         return node.role == APPLICATION
 
-    def explain_write_loss(self) -> str:
-        """Return which option gives up durability, or ""."""
-        return "" if self.opt["appendfsync"] == "always" else "without -o appendfsync=always, a crash may lose acknowledged writes"
+    def limitations(self) -> Limitations:
+        """Return which option gives up durability, if any."""
+        loss = "without -o appendfsync=always, a crash may lose acknowledged writes"
+        return Limitations(write_loss="" if self.opt["appendfsync"] == "always" else loss)
 
     def recipe(self) -> Recipe:
         """Return Debian's Redis (its server is a symlink into redis-tools), Python, and the application's files."""

@@ -22,8 +22,10 @@ from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.private_targets import Quorum, TeachingStore
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
-from splitbrain.harness.core.protocols.target import Access, Node, Quorum, Recipe, Service, Site, Target
+from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site
+from splitbrain.harness.core.protocols.target_records import Limitations
 from splitbrain.targets.quorum_runtime import program_files, start_command
 from splitbrain.targets.quorum_runtime.levels import nodes_for_key, replicas_for_level
 from splitbrain.targets.quorum_runtime.ring import Ring
@@ -45,7 +47,7 @@ def _level(write: str, read: str, **more: Any) -> dict[str, Any]:
     return {"mode": "lww", "write_level": write, "read_level": read, **more}
 
 
-class QuorumStore(Target):
+class QuorumStore(TeachingStore):
     """The quorum_store target, for any cluster that has Python."""
 
     name: ClassVar[str] = "quorum_store"
@@ -80,7 +82,7 @@ class QuorumStore(Target):
     failover_s: ClassVar[float] = 1.0
     elections: ClassVar[bool] = False
     settle_s: float = 4.0  # hints and repairs need some time after the heal
-    matrix: ClassVar[Path | None] = Path(__file__).parent / "matrix"
+    matrix: ClassVar[Path] = Path(__file__).parent / "matrix"
     promises: ClassVar[Sequence[Promise]] = (
         Promise(
             OBJECTS,
@@ -120,9 +122,10 @@ class QuorumStore(Target):
                 way_out="omit them, or use -o mode=lww",
             )
 
-    def explain_write_loss(self) -> str:
-        """Return which option gives up durability, or ""."""
-        return "with -o fsync=never, a power cut may lose acknowledged writes" if self.opt["fsync"] == "never" else ""
+    def limitations(self) -> Limitations:
+        """Return which option gives up durability, if any."""
+        loss = "with -o fsync=never, a power cut may lose acknowledged writes"
+        return Limitations(write_loss=loss if self.opt["fsync"] == "never" else "")
 
     async def read_server_risks(self, access: Access) -> list[Risk]:
         """Return the risk of quorums that need not overlap, unless consistency levels take the place of r and w."""

@@ -22,6 +22,7 @@ from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Leaders, Recipe, Site
+from splitbrain.harness.core.protocols.target_records import Limitations, SettingsReport
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import PASSWORD_OPTION, TIDY_TIMEOUT_S, Database, build_snapshot_option, serving_nodes
@@ -148,9 +149,10 @@ class RabbitMQ(Database):
             "queue.delete for each of them",
         ]
 
-    def explain_write_loss(self) -> str:
-        """Return which option gives up durability, or ""."""
-        return "with -o queue=stream, a power cut may lose confirmed messages" if self.opt["queue"] == "stream" else ""
+    def limitations(self) -> Limitations:
+        """Return which option gives up durability, if any."""
+        loss = "with -o queue=stream, a power cut may lose confirmed messages"
+        return Limitations(write_loss=loss if self.opt["queue"] == "stream" else "")
 
     def recipe(self) -> Recipe:
         """Return the recipe with Debian's package."""
@@ -195,18 +197,18 @@ class RabbitMQ(Database):
         version = await self.version(access) if QUEUE_TYPES[kind] == "classic" else ""
         return fixes.list_risks(kind, version, len(serving_nodes(access.site)), is_unmirrored=self.queues.home is not None)
 
-    def list_assumptions(self) -> Sequence[str]:
-        """AMQP gives both only on request. Nor are quorum queues a matter of course, unless the project has them."""
-        is_chosen_quorum = self.opt["queue"] == "quorum" and self._project_queues is None
-        return ["publisher confirms", "persistent messages", *(["quorum queues"] if is_chosen_quorum else [])]
-
-    def list_caveats(self) -> Sequence[str]:
-        """Say which of the project's queues the run's do not stand for."""
-        return () if self._project_queues is None else self._project_queues.caveats
-
-    def list_overrides(self) -> Sequence[str]:
-        """Name the delivery limit of the run's quorum queues, if it replaces the default of RabbitMQ 4 and later."""
-        return [f"x-delivery-limit={DELIVERY_LIMIT}"] if self._has_delivery_limit and self.opt["queue"] == "quorum" else []
+    def report_settings(self) -> SettingsReport:
+        """Report which of the project's queues the run's do not stand for, and how the run's own are safer."""
+        is_quorum, project_queues = self.opt["queue"] == "quorum", self._project_queues
+        assumptions = ["publisher confirms", "persistent messages"]  # AMQP gives both only on request
+        if is_quorum and project_queues is None:
+            assumptions.append("quorum queues")
+        return SettingsReport(
+            caveats=() if project_queues is None else project_queues.caveats,
+            assumptions=assumptions,
+            # The limit replaces the default of RabbitMQ 4 and later.
+            overrides=[f"x-delivery-limit={DELIVERY_LIMIT}"] if self._has_delivery_limit and is_quorum else [],
+        )
 
     async def set_up(self, site: Site) -> None:
         """On an attached system, create the queue for the messages that a policy drops."""

@@ -23,6 +23,7 @@ from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Pro
 from splitbrain.harness.core.protocols.shards import Shard
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
+from splitbrain.harness.core.protocols.target_records import Limitations
 from splitbrain.harness.core.urls import Server, Url, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
@@ -173,12 +174,13 @@ class Redis(Database):
         client.used_keys = self._used_keys if is_by_url(self.opt) else None
         return client
 
-    def explain_write_loss(self) -> str:
-        """Return which option gives up durability, or ""."""
+    def limitations(self) -> Limitations:
+        """Return which option gives up durability, if any."""
         if self.opt["persistence"] != "aof-always":
-            return "without -o persistence=aof-always, a restart may lose acknowledged writes"
-        has_failover = self.opt["topology"] in ("sentinel", "cluster")
-        return "a failover may lose acknowledged writes; -o topology=single has none" if has_failover else ""
+            return Limitations(write_loss="without -o persistence=aof-always, a restart may lose acknowledged writes")
+        if self.opt["topology"] in ("sentinel", "cluster"):
+            return Limitations(write_loss="a failover may lose acknowledged writes; -o topology=single has none")
+        return Limitations()
 
     def recipe(self) -> Recipe:
         """Return the recipe with Debian's packages."""

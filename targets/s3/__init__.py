@@ -19,6 +19,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Target
+from splitbrain.harness.core.protocols.target_records import Limitations
 from splitbrain.harness.core.urls import Server, Url, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import IMAGE_OPTION, TIDY_TIMEOUT_S, Database, choose_recipe, display_name
@@ -98,9 +99,9 @@ class S3(Database):
         if options.get("endpoint") and not is_by_url(options):
             raise UsageError("the option endpoint needs a URL", way_out="splitbrain run s3://BUCKET -o endpoint=https://HOST:PORT")
 
-    def explain_write_loss(self) -> str:
+    def limitations(self) -> Limitations:
         """Return why the store that a run starts is not durable."""
-        return "SeaweedFS is started with its defaults, which do not sync a write before acknowledging it"
+        return Limitations(write_loss="SeaweedFS is started with its defaults, which do not sync a write before acknowledging it")
 
     def recipe(self) -> Recipe:
         """Return the recipe for the chosen version or image of SeaweedFS."""

@@ -15,6 +15,7 @@ from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.target import Access, Site
+from splitbrain.harness.core.protocols.target_records import SettingsReport
 from splitbrain.harness.core.protocols.varied_sql import FIXED, SQL, SqlCatalog
 from splitbrain.harness.core.readiness import has_default_timeout
 from splitbrain.harness.core.retries import compute_retry_wait_s
@@ -107,9 +108,10 @@ class SqlDatabase(VariedSql, Database):
         promised = super().model()
         return "read-committed" if self._has_split_transactions and promised != "read-uncommitted" else promised
 
-    def list_overrides(self) -> Sequence[str]:
-        """Return the session settings that an option or the URL sets to another value than the server's own."""
-        return [f"{name}={self.opt[name]}" for name, own in self._server_settings.items() if self.opt[name] != own]
+    def report_settings(self) -> SettingsReport:
+        """Report the session settings that an option or the URL sets to another value than the server's own."""
+        overrides = [f"{name}={self.opt[name]}" for name, own in self._server_settings.items() if self.opt[name] != own]
+        return SettingsReport(overrides=overrides)
 
     async def _read_own_settings(self, access: Access) -> Mapping[str, Any]:
         """Ask the primary, since that is where an application's transactions run."""

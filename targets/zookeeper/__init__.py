@@ -17,6 +17,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.target import Access, Recipe, Site
+from splitbrain.harness.core.protocols.target_records import Limitations, SettingsReport
 from splitbrain.targets.database import PASSWORD_OPTION, Database, build_snapshot_option
 from splitbrain.targets.tls import TLS_OPTIONS
 from splitbrain.targets.zookeeper import detect, fixes, preflight, start, topology
@@ -95,14 +96,16 @@ class Zookeeper(Database):
         root = topology.run_root(prefix)
         return [f"create and setData {root}", f"create, setData, delete and multi below {root}", f"delete {root}, after its descendants"]
 
-    def list_assumptions(self) -> Sequence[str]:
-        """Return what the run's clients do before a read, and no driver does by itself."""
+    def report_settings(self) -> SettingsReport:
+        """Report what the run's clients do before a read, and no driver does by itself."""
         before = {"quorum": "a write", "sync": "a sync"}.get(self.opt["reads"])
-        return [f"{before} before each read (in an ensemble, a plain read may be stale)"] if before else []
+        assumptions = [f"{before} before each read (in an ensemble, a plain read may be stale)"] if before else []
+        return SettingsReport(assumptions=assumptions)
 
-    def explain_write_loss(self) -> str:
-        """Return which option gives up durability, or ""."""
-        return "" if self.opt["fsync"] else "with -o fsync=false, a power cut may lose acknowledged writes"
+    def limitations(self) -> Limitations:
+        """Return which option gives up durability, if any."""
+        loss = "with -o fsync=false, a power cut may lose acknowledged writes"
+        return Limitations(write_loss="" if self.opt["fsync"] else loss)
 
     def recipe(self) -> Recipe:
         """Return the recipe with Debian's packages."""

@@ -10,6 +10,7 @@ import pytest
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import CallPattern
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.sweep import Case
 from splitbrain.harness.core.verdict import Reason, Verdict
 from splitbrain.harness.run.crashes import campaign
@@ -39,7 +40,7 @@ class Runner:
         self.folder, self.serving, self.node, self.stop, self.checking_s = folder, ["n1"], "n1", asyncio.Event(), 0.0
         self.tried, self.sessions, self.outcomes, self.lacking, self.acknowledged = [], [], [], {}, 1
         self.setup = SimpleNamespace(plan=SimpleNamespace(time_limit=1.0, seed=1, stop_on_anomaly=False))
-        self.target = SimpleNamespace(explain_write_loss=lambda: "", maintenance=dict)
+        self.target = Target({})
         self.watch = SimpleNamespace(untraced=set(), has_new_name=False, names=SimpleNamespace(generalize=str))
         self.events, self.wipe, self.start_empty, self.sync_disks = MagicMock(), AsyncMock(), AsyncMock(), AsyncMock()
         self.respond = lambda crash: self.outcomes.pop(0) if crash.fault and self.outcomes else end()

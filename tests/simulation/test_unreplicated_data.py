@@ -3,6 +3,7 @@
 import pytest
 
 import splitbrain as sb
+from splitbrain.harness.core.protocols.target_records import SettingsReport
 from splitbrain.harness.report.assessment.rows import format_row_verdict
 from testkit.simulation.running import assess
 from testkit.simulation.stores import Store
@@ -73,7 +74,7 @@ def test_a_row_records_what_its_load_took_from_the_project_and_what_it_assumes(t
 
     monkeypatch.setattr(SimulatedStore, "options", {**SimulatedStore.options, "copies": sb.Option(3, "", follows_project=True)})
     monkeypatch.setattr(SimulatedStore, "set_up", set_up_as_planned)
-    monkeypatch.setattr(SimulatedStore, "list_assumptions", lambda self: ["acks=all"])
+    monkeypatch.setattr(SimulatedStore, "report_settings", lambda self: SettingsReport(assumptions=["acks=all"]))
     report(replicas=1)
     tested = assess(tmp_path, UNREPLICATED, "--nemesis", "assess,primary-kill").get_part("primary-kill").results.tested
     assert (tested["own"], tested["assumes"]) == (["copies=1"], ["acks=all"])

@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.core.protocols.target import PlannedLoad
+from splitbrain.harness.core.protocols.target_records import PlannedLoad
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.target_loading import read_target_options
 
@@ -11,7 +11,7 @@ def list_assumptions(name, workload, options):
     cls = find("targets", name)
     target = cls(read_target_options(cls, options))
     target.planned_load = PlannedLoad(workload, {}, None)
-    return " ".join(target.list_assumptions())
+    return " ".join(target.report_settings().assumptions)
 
 
 @pytest.mark.parametrize(

@@ -80,13 +80,13 @@ def test_a_container_never_gets_the_users_own_token(monkeypatch):
 def test_url_takes_the_token_from_itself_or_the_environment(monkeypatch, tmp_path):
     monkeypatch.setenv("CONSUL_HTTP_TOKEN", "from-variable")
     target = create_target_for_urls(Consul, {}, ["consul://a,b:8600/team/"])
-    assert [server.label for server in target.servers] == ["a:8500", "b:8600"] and target.opt["token"] == "from-variable"
+    assert [server.label for server in target.run_facts.servers] == ["a:8500", "b:8600"] and target.opt["token"] == "from-variable"
     assert target.list_writes("abc123-")[0] == "keys below team/splitbrain/abc123/"
     assert create_target_for_urls(Consul, {}, ["consul://:from-url@a"]).opt["token"] == "from-url"
     (tmp_path / "token").write_text("from-file\n")
     monkeypatch.setenv("CONSUL_HTTP_TOKEN_FILE", str(tmp_path / "token"))
     target = create_target_for_urls(Consul, {}, ["consul://a?tls=true"])
-    assert (target.opt["token"], target.opt["verify"], target.servers[0].port) == ("from-file", "full", 8501)
+    assert (target.opt["token"], target.opt["verify"], target.run_facts.servers[0].port) == ("from-file", "full", 8501)
 
 
 @pytest.mark.parametrize("url", ["consul://user:pw@a", "consul://a?tls=maybe", "consul://a?dc=west", "consul://:two%0Alines@a"])

@@ -12,7 +12,7 @@ from kafka.protocol.producer import AddPartitionsToTxnRequest, EndTxnRequest, In
 
 from splitbrain.harness.core.errors import AccessError, Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.capabilities import Result
-from splitbrain.harness.core.protocols.target import PlannedLoad
+from splitbrain.harness.core.protocols.target_records import PlannedLoad
 from splitbrain.targets.kafka import Kafka
 from splitbrain.targets.kafka.admin import Metadata
 from splitbrain.targets.kafka.connection import VERSIONS, Connection

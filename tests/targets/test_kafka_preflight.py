@@ -10,7 +10,8 @@ from splitbrain.harness.core.errors import AccessError, ProtectionError, UsageEr
 from splitbrain.harness.core.fault_gate import judge_faults, load_faults
 from splitbrain.harness.core.hazards import assess_survey
 from splitbrain.harness.core.protocols.containers import Instance
-from splitbrain.harness.core.protocols.target import Node, PlannedLoad
+from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.target_records import PlannedLoad
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.plan import Plan
@@ -109,13 +110,13 @@ async def test_an_unreplicated_topic_withholds_only_what_could_destroy_it(cluste
 
 async def test_the_verdict_hears_of_each_kind_of_topic_with_one_replica(cluster):
     await cluster.target.set_up(cluster.site)
-    assert not cluster.target.list_caveats()
+    assert not cluster.target.report_settings().caveats
     cluster.broker_configs = {"default.replication.factor": "1", "transaction.state.log.replication.factor": "1"}
     cluster.add_topic("orders", (1,))
     cluster.add_topic("__consumer_offsets", (2,))
     await cluster.target.set_up(cluster.site)
     subjects = ("default.replication.factor", "orders", "__consumer_offsets", "__transaction_state")
-    assert all(subject in caveat for subject, caveat in zip(subjects, cluster.target.list_caveats(), strict=True))
+    assert all(subject in caveat for subject, caveat in zip(subjects, cluster.target.report_settings().caveats, strict=True))
 
 
 @pytest.mark.parametrize(("configs", "options"), [({"delete.topic.enable": "false"}, {}), ({}, {"txn": True}), ({}, {"subscribe": True})])
@@ -168,7 +169,7 @@ async def test_risks_follow_the_brokers_defaults(cluster, configs, risks):
     cluster.topic_configs |= configs
     await cluster.target.set_up(cluster.site)
     assert await cluster.target.read_server_risks(cluster.site.accesses(1)[0]) == risks
-    assert ("min.insync.replicas" in str(cluster.target.list_caveats())) == (fixes.LONE_LEADER in risks)
+    assert ("min.insync.replicas" in str(cluster.target.report_settings().caveats)) == (fixes.LONE_LEADER in risks)
 
 
 @pytest.mark.parametrize(
@@ -191,7 +192,7 @@ async def test_the_existing_topic_with_the_fewest_replicas_outranks_the_default(
     cluster.add_topic("orders", (1, 2, 3)[:existing])
     cluster.add_topic("0a0a0a-set", (1,))  # a killed run has left it
     assert len((await cluster.set_up())[0]) == existing
-    assert any("imitate orders" in caveat for caveat in cluster.target.list_caveats()) == (existing < 3)
+    assert any("imitate orders" in caveat for caveat in cluster.target.report_settings().caveats) == (existing < 3)
 
 
 @pytest.mark.parametrize(("min_in_sync", "mechanism"), [("1", "lone-copy"), ("3", "outage")])
@@ -236,7 +237,7 @@ async def test_without_topics_the_lowest_default_of_brokers_and_controllers_coun
     cluster.follow_project(of_brokers, min_in_sync=1)
     holders, risks, _ = await cluster.set_up()
     assert len(holders) == replicas
-    assert any("controllers" in caveat for caveat in cluster.target.list_caveats()) is (replicas < 3)
+    assert any("controllers" in caveat for caveat in cluster.target.report_settings().caveats) is (replicas < 3)
     assert any(f"{DEFAULT_FACTOR}=3" in risk.change.settings for risk in risks) is (replicas < 3)
 
 
@@ -244,7 +245,7 @@ async def test_a_given_number_of_replicas_holds_and_weaker_topics_are_named(clus
     cluster.broker_configs["default.replication.factor"] = "2"
     cluster.add_topic("orders", (1, 2))
     assert await cluster.set_up() == ([2, 1, 3], [], [])
-    default, existing = cluster.target.list_caveats()
+    default, existing = cluster.target.report_settings().caveats
     assert "default.replication.factor" in default and "orders" in existing
 
 
@@ -261,7 +262,7 @@ async def test_the_run_keeps_the_replicas_for_which_its_faults_were_chosen(clust
     cluster.target.planned_load = cluster.target.planned_load._replace(replicas=3)
     cluster.add_topic("orders", (1,))
     assert len((await cluster.set_up())[0]) == 3
-    assert "orders" in str(cluster.target.list_caveats())
+    assert "orders" in str(cluster.target.report_settings().caveats)
 
 
 def test_a_proxy_is_refused():

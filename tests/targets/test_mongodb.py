@@ -103,7 +103,7 @@ def test_a_standalone_server_has_no_transactions():
 def test_an_applications_url_sets_login_concerns_and_tls():
     url = "mongodb://app:p%40ss@a,b:27018/shop?replicaSet=rs&retryWrites=true&W=1&readPreference=nearest&tls=true"
     target = create_target_for_urls(Mongodb, {}, [url])
-    assert [server.label for server in target.servers] == ["a:27017", "b:27018"]
+    assert [server.label for server in target.run_facts.servers] == ["a:27017", "b:27018"]
     wanted = {"password": "p@ss", "database": "shop", "auth_database": "shop", "w": "1", "reads": "any", "read_concern": "local"}
     assert target.opt.items() >= {**wanted, "verify": "full"}.items()
     assert target.list_writes("abc123-") == ["the collection splitbrain_abc123 in the database shop"]

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.core.protocols.promise import OBJECTS
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.target import Node, get_limitations
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.preparation.decision import decide
 from splitbrain.harness.run.preparation.facts import Facts
@@ -89,7 +89,7 @@ async def test_clients_send_the_default_write_concern(attach, server, sent, assu
     target = await attach(server)
     concern = target.client(access_node(target)).write_concern
     assert {name: value for name, value in concern.items() if name != "wtimeout"} == sent
-    assert (target.list_assumptions(), target.list_overrides(), target.opt["read_concern"]) == (assumed, [], "local")
+    assert (target.report_settings().assumptions, target.report_settings().overrides, target.opt["read_concern"]) == (assumed, [], "local")
 
 
 @pytest.mark.parametrize(("default", "sent"), [("majority", "majority"), ("local", "local"), ("available", "local")])
@@ -109,8 +109,8 @@ async def test_a_default_below_the_majority_is_a_risk_in_a_failover(attach, w, m
 
 async def test_concerns_that_the_user_gives_are_kept_and_assumed(attach):
     target = await attach(Server("8.3.7"), w="majority", journal=True, read_concern="linearizable")
-    assert target.list_overrides() == ["w=majority", "read_concern=linearizable", "journal=true"]
-    assert target.list_assumptions() == ['w: "majority"', "j: true"]
+    assert target.report_settings().overrides == ["w=majority", "read_concern=linearizable", "journal=true"]
+    assert target.report_settings().assumptions == ['w: "majority"', "j: true"]
 
 
 @pytest.mark.parametrize(
@@ -128,14 +128,14 @@ async def test_the_fix_for_a_standalone_server_is_the_journal_alone(attach, vers
     risks = await target.read_client_risks(access_node(target))
     assert [(risk.mechanisms, risk.options) for risk in risks] == ([(("crash",), ("w=1", "journal=true"))] if is_risk else [])
     assert any(version in risk.says for risk in risks) is blames_server
-    assert "w=majority" not in target.explain_write_loss()
-    assert bool(target.explain_write_loss()) == (not options)
+    assert "w=majority" not in get_limitations(target).write_loss
+    assert bool(get_limitations(target).write_loss) == (not options)
 
 
 async def test_a_sound_replica_set_has_no_risk(attach):
     target = await attach(Server("8.3.7", THREE_MEMBERS, **set_default(w="majority")))
     assert await target.read_client_risks(access_node(target)) == []
-    assert not target.explain_write_loss()
+    assert not get_limitations(target).write_loss
 
 
 def test_rows_are_not_planned_for_current_reads_before_the_default_is_known():

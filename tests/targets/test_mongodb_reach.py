@@ -90,7 +90,7 @@ async def test_concerns_that_differ_from_the_servers_defaults_are_named(secured)
     async def list_overrides(url):
         target, site = open_target(url)
         await target.read_settings(target.access(site.nodes[0], site))
-        return target.list_overrides()
+        return target.report_settings().overrides
 
     assert await list_overrides(locate("monitor")) == ["read_concern=linearizable"]
     assert await list_overrides(locate("app")) == ["w=majority", "read_concern=linearizable"]

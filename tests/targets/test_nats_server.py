@@ -30,7 +30,7 @@ async def lab(tmp_path):
 
 
 async def test_the_workloads_stream_exists_before_the_load(lab):
-    lab.target.workload_name = "set"
+    lab.target.run_facts = lab.target.run_facts._replace(workload_name="set")
     site = lab.access("n1").site
     await lab.target.set_up(site)
     assert list(await lab.target.primaries(site)) == ["n1"]

@@ -160,7 +160,7 @@ async def test_no_index_is_created_that_the_user_could_not_delete():
 def test_https_urls_verify_the_server_unless_they_say_otherwise():
     urls = ["opensearch://a", "opensearch+https://admin:p@a:443", "opensearch+https://a?verify_certs=false"]
     targets = [create_target_for_urls(Opensearch, {}, [url]) for url in urls]
-    assert [(each.servers[0].label, each.opt.get("verify") or None) for each in targets] == [
+    assert [(each.run_facts.servers[0].label, each.opt.get("verify") or None) for each in targets] == [
         ("a:9200", None),
         ("a:443", "full"),
         ("a:9200", "none"),
@@ -183,7 +183,7 @@ async def test_the_verdict_hears_how_many_replicas_the_index_has(monkeypatch, no
     target = make_target("opensearch")
     with scripted_server(OK, (200, json.dumps({"number_of_data_nodes": nodes})), OK, OK) as (port, _):
         await target.set_up(make_site(port))
-    assert re.findall(r"number_of_replicas=\d", str(target.list_assumptions())) == assumed
+    assert re.findall(r"number_of_replicas=\d", str(target.report_settings().assumptions)) == assumed
 
 
 def describe_index(**settings):

@@ -9,7 +9,7 @@ from splitbrain.checkers.models import model_named
 from splitbrain.harness.check.explanations.run_facts import add_run_facts
 from splitbrain.harness.cli.commands.show_command import show_command
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
-from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.protocols.target import Target, get_limitations
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.planning.setup import set_up
@@ -90,7 +90,7 @@ def test_a_run_expects_what_the_manual_promises(target, workload, options, model
 )
 def test_options_that_give_up_durability_are_declared(name, durable, lossy):
     cls = find("targets", name)
-    assert [bool(cls(read_target_options(cls, options)).explain_write_loss()) for options in (durable, lossy)] == [False, True]
+    assert [bool(get_limitations(cls(read_target_options(cls, options))).write_loss) for options in (durable, lossy)] == [False, True]
 
 
 def test_user_target_may_omit_or_override_model():

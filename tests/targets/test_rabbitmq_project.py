@@ -6,7 +6,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from splitbrain.harness.core.primary_support import can_name_primary
-from splitbrain.harness.core.protocols.target import Node, PlannedLoad
+from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.target_records import PlannedLoad
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.preparation.decision import decide
 from splitbrain.harness.run.preparation.facts import Facts
@@ -95,14 +96,14 @@ async def test_the_run_gets_the_type_of_the_projects_queues(broker, default_type
     broker.default_type, broker.queues = default_type, queues
     target, _ = await broker.attach()
     assert target.opt["queue"] == kind
-    assert [caveat in text for text in target.list_caveats()] == ([True] if caveat else [])
-    assert "quorum queues" not in target.list_assumptions()
+    assert [caveat in text for text in target.report_settings().caveats] == ([True] if caveat else [])
+    assert "quorum queues" not in target.report_settings().assumptions
 
 
 async def test_a_type_that_the_user_gives_is_kept_and_assumed(broker):
     target, survey = await broker.attach(queue="quorum")
     assert (target.opt["queue"], survey.replicas, can_name_primary(target)) == ("quorum", 0, False)
-    assert list(target.list_assumptions()) == ["publisher confirms", "persistent messages", "quorum queues"]
+    assert list(target.report_settings().assumptions) == ["publisher confirms", "persistent messages", "quorum queues"]
     assert await broker.list_mechanisms(target) == []
 
 
@@ -131,7 +132,7 @@ async def test_classic_queues_are_created_on_the_node_that_the_failures_hit(brok
 async def test_only_queues_without_mirrors_have_one_copy(broker, version, policies, has_one_copy, has_caveat, mechanisms):
     broker.version, broker.policies = version, policies
     target, survey = await broker.attach()
-    assert (survey.replicas == 1, bool(target.list_caveats())) == (has_one_copy, has_caveat)
+    assert (survey.replicas == 1, bool(target.report_settings().caveats)) == (has_one_copy, has_caveat)
     assert await broker.list_mechanisms(target) == mechanisms
 
 
@@ -142,7 +143,7 @@ async def test_one_node_has_no_partition_to_warn_of(broker, version, mechanisms,
     del broker.site.nodes[1:]
     target, _ = await broker.attach(**options)
     assert await broker.list_mechanisms(target) == mechanisms
-    assert not target.list_caveats()
+    assert not target.report_settings().caveats
 
 
 async def test_streams_are_a_risk_in_a_power_cut(broker):
@@ -153,7 +154,7 @@ async def test_streams_are_a_risk_in_a_power_cut(broker):
 async def test_a_run_keeps_the_queues_for_which_its_faults_were_chosen(broker):
     broker.queues = [make_queue("quorum")]
     target, survey = await broker.attach(planned_replicas=1)
-    assert (target.opt["queue"], survey.replicas, len(target.list_caveats())) == ("classic", 1, 1)
+    assert (target.opt["queue"], survey.replicas, len(target.report_settings().caveats)) == ("classic", 1, 1)
 
 
 async def test_an_operators_policy_mirrors_queues_too(broker):

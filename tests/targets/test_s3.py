@@ -103,7 +103,7 @@ def test_url_takes_its_settings_from_the_aws_profile(tmp_path):
     (tmp_path / "config").write_text("[profile shop]\nregion = eu-west-1\nendpoint_url = https://store.example\n")
     (tmp_path / "credentials").write_text("[shop]\naws_access_key_id = app\naws_secret_access_key = hidden\n")
     target = create_target_for_urls(S3, {}, ["s3://pictures/tmp/tests?profile=shop"])
-    assert [server.label for server in target.servers] == ["store.example:443"]
+    assert [server.label for server in target.run_facts.servers] == ["store.example:443"]
     expected = {"bucket": "pictures", "region": "eu-west-1", "user": "app", "password": "hidden", "verify": "full"}
     assert expected.items() <= target.opt.items()
     assert target.list_writes("abc123-") == ["small objects named tmp/tests/splitbrain-abc123-… in the bucket pictures"]

@@ -141,7 +141,7 @@ async def test_attached_server_keeps_the_session_settings_that_no_option_gives(m
     await target.preflight(access.site)
     await target.read_settings(access)
     assert target.opt[name] == value and (value != "eventual" or target.promise("objects").model == "eventual-consistency")
-    assert target.list_overrides() == [f"{name}={value}"] * bool(options)
+    assert target.report_settings().overrides == [f"{name}={value}"] * bool(options)
 
 
 async def test_isolation_level_is_the_primarys(monkeypatch):

@@ -15,6 +15,7 @@ from splitbrain.harness.cli.commands.resumable import Series, print_cells
 from splitbrain.harness.cli.options import check_seed
 from splitbrain.harness.compiled.parallel import count_cores
 from splitbrain.harness.core.errors import EXIT_UNKNOWN, UsageError
+from splitbrain.harness.core.protocols.private_targets import TeachingStore
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.experiments.batch import count_parallel_runs
 from splitbrain.harness.experiments.matrix import SIDES, SINGLE_RUN_SIDES, Row, read_matrix_rows
@@ -51,9 +52,9 @@ def matrix_command(
     interrupted.
     """
     target_class = load_target_class(target)
-    folder = target_class.matrix
-    if folder is None:
+    if not issubclass(target_class, TeachingStore):
         raise UsageError(f"target {target} has no patterns to switch", way_out="splitbrain matrix quorum_store")
+    folder = target_class.matrix
     requested_sides = [side.strip() for side in sides.split(",")]
     if unknown := sorted(set(requested_sides) - set(SIDES)):
         raise UsageError(f"unknown side {unknown[0]!r}", way_out=f"--sides {','.join(SIDES)}")

@@ -73,7 +73,7 @@ def complete_url_plan(plan: Plan, explicit: Collection[str], from_file: bool) ->
     if unfit := [name for name in ("cluster", "nodes", "keep") if name in explicit]:
         raise UsageError(f"--{unfit[0]} does not apply to a URL, whose servers are already running", way_out="leave it out")
     target = load_url_target(plan)
-    plan.cluster, plan.nodes = URL_CLUSTER, len(target.servers)
+    plan.cluster, plan.nodes = URL_CLUSTER, len(target.run_facts.servers)
     if plan.nemesis == [defaults.NO_FAULTS]:
         plan.nemesis = []
     elif plan.nemesis in (["default"], ["all"]) or not (plan.nemesis or plan.schedule or from_file):
@@ -89,7 +89,7 @@ def _find_replica_reads(target: Target) -> list[str]:
     """Return the option that sends reads to the replicas, if there are any and they get none."""
     choices = target.options["reads"].choices if "reads" in target.options else ()
     choice = next((each for each in choices if each in ("any", "own")), None)
-    return ["-o", f"reads={choice}"] if len(target.servers) > 1 and choice and target.opt["reads"] == "primary" else []
+    return ["-o", f"reads={choice}"] if len(target.run_facts.servers) > 1 and choice and target.opt["reads"] == "primary" else []
 
 
 def look_at_urls(plan: Plan, as_json: bool) -> int:
@@ -176,7 +176,7 @@ def _is_nearby(record: Record, target: Target) -> bool:
         servers = ((place.partition("/")[0] or place.rpartition("/")[0]).replace("localhost:", "127.0.0.1:") for place in places)
         return {*servers, *(word for word in arguments if "=" not in word.partition("://")[0] and "://" in word)}
 
-    return bool(list_marks(record.places, record.arguments) & list_marks(list_places(target), target.url_arguments))
+    return bool(list_marks(record.places, record.arguments) & list_marks(list_places(target), target.run_facts.url_arguments))
 
 
 async def _remove_run(target: Target, run_id: str) -> str:

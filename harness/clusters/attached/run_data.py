@@ -42,7 +42,7 @@ def cleanup_label(target: Target, run_id: str, keep: bool) -> dict[str, str]:
         return {}
     declared = {name: each for name, each in get_declared_options(cls).items() if not each.secret}
     options = {name: target.opt[name] for name, each in declared.items() if target.opt.get(name, each.default) != each.default}
-    options |= target.variables  # for a secret, store only its variable's name
+    options |= target.run_facts.variables  # for a secret, store only its variable's name
     return {WROTE_LABEL: json.dumps({"target": _locate_class(cls), "prefix": data_prefix(run_id), "options": options})}
 
 

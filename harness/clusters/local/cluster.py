@@ -53,6 +53,7 @@ from splitbrain.harness.core.protocols.cluster import (
     Status,
 )
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Target
 from splitbrain.harness.core.util.platforms import CONTAINER_HINT, explain_linux_need, is_linux, require_linux
 from splitbrain.harness.core.util.sdk_output import OutputFolder
@@ -82,7 +83,7 @@ class LocalCluster(ClusterDefaults, HostDefaults):
         rng = random.Random(spec.run_id)
         self.loopback = f"127.{rng.randint(64, 250)}.{rng.randint(1, 250)}."
         self.links: LinkController | None = None
-        self.network = spec.target.network  # the message network of nodes without sockets, if any
+        self.network = spec.target.network if isinstance(spec.target, MessageTarget) else None
         self.relays = RelayLinks(spec.run_id) if self.mode == RELAY and self.network is None else None
         self.links = self.network or self.relays
         if self.network is not None:
@@ -124,7 +125,7 @@ class LocalCluster(ClusterDefaults, HostDefaults):
     @classmethod
     def prepare(cls, target: Target, offline: bool, say: Say, attach: bool = False) -> None:
         """Fetch the nodes' programs into the cache."""
-        require_linux(SUBJECT, DOCKER_HINT if target.network is None else CONTAINER_HINT)
+        require_linux(SUBJECT, CONTAINER_HINT if isinstance(target, MessageTarget) else DOCKER_HINT)
         recipe = target.recipe()
         if recipe is not None:
             local_programs(recipe, offline, say)

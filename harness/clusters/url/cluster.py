@@ -41,7 +41,7 @@ class UrlCluster(UrlSite, ClusterDefaults):
     async def up(self) -> None:
         """Record the run, before its first write."""
         if not self.spec.keep_data:
-            self._record = create_record(self.run_id, self.spec.target.url_arguments, list_places(self.spec.target))
+            self._record = create_record(self.run_id, self.spec.target.run_facts.url_arguments, list_places(self.spec.target))
             self.needs_tidying = True
 
     async def status(self, node: str) -> Status:
@@ -84,7 +84,7 @@ class UrlCluster(UrlSite, ClusterDefaults):
             removed, problem = await remove_data(self.spec.target, self.run_id)
             self.spec.emit("tidied", {"removed": removed, "left": problem})
         if problem:
-            self.spec.emit("left-behind", {"says": f"{problem}; run `{format_heal_command(self.spec.target.url_arguments)}`"})
+            self.spec.emit("left-behind", {"says": f"{problem}; run `{format_heal_command(self.spec.target.run_facts.url_arguments)}`"})
         else:
             delete_record(self.run_id)
         self.needs_tidying = False

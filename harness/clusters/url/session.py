@@ -57,14 +57,14 @@ def confirm(target: Target, intro: str, lines: Sequence[str], confirmed: bool, r
     survey = survey or Survey()
     lines = [*lines, *describe_unapplied(target), *describe_reach(survey), *(f"warning: {text}" for text in survey.warnings)]
     print_notices([intro, *(f"  {line}" for line in lines)])
-    reason = risk or survey.risk or f"{', '.join(server.label for server in target.servers)} may be a production system"
+    reason = risk or survey.risk or f"{', '.join(server.label for server in target.run_facts.servers)} may be a production system"
     if not confirmed and not is_agreed(f"{reason}. Continue?"):
         raise UsageError(f"{reason}, and this was not confirmed", NOTHING_WRITTEN, CONSENT_HINT)
 
 
 def describe_unapplied(target: Target) -> list[str]:
     """Return a line that names the URLs' parameters that a run does not apply, if there are any."""
-    names = ", ".join(dict.fromkeys(name for server in target.servers for name in server.unapplied))
+    names = ", ".join(dict.fromkeys(name for server in target.run_facts.servers for name in server.unapplied))
     return [f"not applied, since a run's clients have their own settings: {names}"] if names else []
 
 
@@ -72,7 +72,7 @@ def confirm_writes(
     target: Target, run_id: str, confirmed: bool, keep: bool = False, more: Sequence[str] = (), survey: Survey | None = None
 ) -> None:
     """List what a run will write, and then the lines in `more`. Ask for the confirmation."""
-    servers = ", ".join(server.label for server in target.servers)
+    servers = ", ".join(server.label for server in target.run_facts.servers)
     intro = f"this run writes to {servers}, and {'keeps' if keep else 'then removes'} what it wrote:"
     confirm(target, intro, [*target.list_writes(f"{run_id}-"), *more], confirmed, survey=survey)
 
@@ -82,7 +82,7 @@ async def inspect_servers(target: Target, unreached: list[Server] | None = None)
 
     Only the ports of the `unreached` servers are tried first, by default all. Those that are open are removed from that list.
     """
-    site, unreached = UrlSite(target), list(target.servers) if unreached is None else unreached
+    site, unreached = UrlSite(target), list(target.run_facts.servers) if unreached is None else unreached
     try:
         while unreached:
             await call_in_thread(_check_reachable, unreached[0])
@@ -93,7 +93,7 @@ async def inspect_servers(target: Target, unreached: list[Server] | None = None)
         error.way_out = next((hint for words, hint in CONTAINER_HINTS.items() if words in error.way_out), error.way_out)
         raise
     except Exception as error:  # a client library may fail in any way, especially if another kind of server answers
-        servers = ", ".join(server.label for server in target.servers)
+        servers = ", ".join(server.label for server in target.run_facts.servers)
         if is_denied(error):
             message = f"{servers} refuses a query of the preflight check: {explain_error(error)}"
             raise AccessError(message, NOTHING_WRITTEN, "grant the privilege that the server names, or use another user") from error
@@ -130,7 +130,7 @@ async def _await_startup(target: Target) -> Survey:
 
     A server that is up is not probed again: MySQL blocks a host after `max_connect_errors` connections without a login.
     """
-    unreached, hanging_up = list(target.servers), list(target.servers)
+    unreached, hanging_up = list(target.run_facts.servers), list(target.run_facts.servers)
     chosen_s = target.opt["ready_timeout"]
     wait = StartupWait(None if chosen_s == get_declared_options(type(target))["ready_timeout"].default else float(chosen_s))
     while True:
@@ -175,7 +175,7 @@ def list_places(target: Target) -> list[str]:
     """Return a name for each place that the target's data goes to, by which `heal` recognizes the records of its runs."""
     return [
         f"{server.label}/" + "/".join(str(server.options[name]) for name in PLACE_OPTIONS if server.options.get(name))
-        for server in target.servers
+        for server in target.run_facts.servers
     ]
 
 
@@ -202,7 +202,7 @@ async def remove_data(target: Target, run_id: str) -> tuple[int, str]:
 async def remove_data_or_warn(target: Target, run_id: str) -> None:
     """Remove a run's data. If that fails, print the command that tries again."""
     if problem := (await remove_data(target, run_id))[1]:
-        print(escape_line(f"warning: {problem}; run `{format_heal_command(target.url_arguments)}`"), file=sys.stderr, flush=True)
+        print(escape_line(f"warning: {problem}; run `{format_heal_command(target.run_facts.url_arguments)}`"), file=sys.stderr, flush=True)
 
 
 @contextlib.asynccontextmanager
@@ -211,7 +211,7 @@ async def open_session(target: Target, run_id: str, confirmed: bool) -> AsyncIte
     survey = await run_preflight(target)
     check_connections(survey, TABLE_CONNECTIONS, "the isolation table")
     confirm_writes(target, run_id, confirmed, survey=survey)
-    with create_record(run_id, target.url_arguments, list_places(target)) or contextlib.nullcontext():
+    with create_record(run_id, target.run_facts.url_arguments, list_places(target)) or contextlib.nullcontext():
         try:
             yield UrlSite(target, run_id)
         finally:

@@ -19,13 +19,13 @@ class UrlSite(ClientSite):
     def __init__(self, target: Target, run_id: str = "") -> None:
         nodes = [
             Node(f"n{at + 1}", at, label=server.label, instance=Instance(target.name, ports={"client": server.port}))
-            for at, server in enumerate(target.servers)
+            for at, server in enumerate(target.run_facts.servers)
         ]
         super().__init__(nodes, target.opt, self._locate, run_id)
         self._usual_port = target.ports.get("client")
-        self.servers: dict[str, Server] = {node.name: server for node, server in zip(nodes, target.servers, strict=True)}
+        self.servers: dict[str, Server] = {node.name: server for node, server in zip(nodes, target.run_facts.servers, strict=True)}
         self.own_options = {
-            node: {name: value for name, value in server.options.items() if value != target.servers[0].options.get(name)}
+            node: {name: value for name, value in server.options.items() if value != target.run_facts.servers[0].options.get(name)}
             for node, server in self.servers.items()
         }
 

@@ -9,10 +9,7 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path
-from typing import Any, ClassVar, NamedTuple, Protocol
-
-import msgspec
+from typing import Any, ClassVar, Protocol
 
 from splitbrain.harness.core.durations import AssumedSeconds
 from splitbrain.harness.core.errors import Unsupported, UsageError
@@ -20,45 +17,21 @@ from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.protocols.containers import Container, Instance, Launch, OfferedLogin, Survey
+from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.log_recycling import Recycling
-from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
 from splitbrain.harness.core.protocols.recipe import Recipe as Recipe
 from splitbrain.harness.core.protocols.recipe import Service as Service
 from splitbrain.harness.core.protocols.recipe import Wheel as Wheel
 from splitbrain.harness.core.protocols.shards import Shard
+from splitbrain.harness.core.protocols.site import Access as Access
+from splitbrain.harness.core.protocols.site import Node as Node
+from splitbrain.harness.core.protocols.site import Site as Site
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.status import StatusInvariant
+from splitbrain.harness.core.protocols.target_records import Limitations, PlannedLoad, RunFacts, SettingsReport
 from splitbrain.harness.core.urls import Server, Url
-
-
-class Node(msgspec.Struct, frozen=True):
-    """A node of the cluster.
-
-    name, index  n1, n2, ..., and its position from 0
-    role         its role in the system, from `Target.role`
-    label, also  in an attached cluster: the container's name, and its other names
-    instance     what the target detected in its container (`Target.recognise`); None if detection was not needed
-    """
-
-    name: str
-    index: int
-    role: str = "node"
-    label: str = ""
-    also: tuple[str, ...] = ()
-    instance: Instance | None = None
-
-    def port(self, name: str, usual: int) -> int:
-        """Return the number of the target's port `name` on this node: the detected one, or else `usual`."""
-        return self.instance.ports.get(name, usual) if self.instance is not None else usual
-
-    def own_ports(self, usual: Mapping[str, int]) -> list[int]:
-        """Return all of the target's ports on this node: the detected ones, or else those of `usual` (`Target.ports`)."""
-        detected = self.instance.ports if self.instance is not None else {}
-        return sorted(set((detected or usual).values()))
-
 
 Leaders = Sequence[str] | Mapping[Any, str | Sequence[str] | None]  # what `Target.primaries` returns
 
@@ -66,103 +39,6 @@ Leaders = Sequence[str] | Mapping[Any, str | Sequence[str] | None]  # what `Targ
 def node_names(count: int) -> list[str]:
     """Return the default node names n1, n2, ..."""
     return [f"n{i + 1}" for i in range(count)]
-
-
-class Site(Protocol):
-    """A target's view of the cluster: the nodes, their addresses, and paths as the service sees them.
-
-    The *controller* is the machine on which Splitbrain and its clients run.
-    """
-
-    nodes: Sequence[Node]
-    options: Mapping[str, Any]
-    run_id: str
-
-    def address(self, node: Node) -> str:
-        """Return the address at which other nodes reach this node."""
-        ...
-
-    def listen(self, node: Node) -> str:
-        """Return the address that the node's service must bind. Behind a relay it differs from `address`."""
-        ...
-
-    def endpoint(self, node: Node, port: int) -> tuple[str, int]:
-        """Return the (host, port) at which clients on the controller reach this port of the node."""
-        ...
-
-    def data(self, node: Node) -> str:
-        """Return the node's data folder, which survives kills and restarts, but not the run."""
-        ...
-
-    def conf(self, node: Node) -> str:
-        """Return the folder to which `Service.files` are written."""
-        ...
-
-    def program(self, name: str) -> str:
-        """Return the path of one of the recipe's programs ("python3" with `Recipe.python`)."""
-        ...
-
-    def file(self, name: str) -> str:
-        """Return the path of one of the recipe's files."""
-        ...
-
-
-class Quorum(NamedTuple):
-    """Each key has n replicas; a read waits for r of them, a write for w."""
-
-    n: int
-    r: int
-    w: int
-
-
-class PlannedLoad(NamedTuple):
-    """The load that a target is about to get.
-
-    workload  its name; "" outside a run, as in `look` and `heal`
-    options   all of the workload's options (-w)
-    keys      its topics or sets, each without the prefix of `site.run_id` and a hyphen; None if it does not name them in advance
-    replicas  the `replicas` of the survey for which the run's faults were chosen; 0 if there was none
-    """
-
-    workload: str = ""
-    options: Mapping[str, Any] = {}
-    keys: Sequence[str] | None = None
-    replicas: int = 0
-
-
-class Access(NamedTuple):
-    """What a client needs to connect to one node.
-
-    options    the target's options
-    timeout_s  the time limit of one call
-    session    a dict shared by all clients of one thread, on any node (for a causal token, for example)
-    workload_options  the workload's options (-w), so that a client can prepare for transactions when it opens
-    """
-
-    node: Node
-    site: Site
-    options: Mapping[str, Any]
-    timeout_s: float
-    session: dict[str, Any] | None = None
-    workload_options: Mapping[str, Any] = {}
-
-    def endpoint(self, port: int) -> tuple[str, int]:
-        """Return the (host, port) at which the client reaches this port of its node."""
-        return self.site.endpoint(self.node, port)
-
-    def named_endpoint(self, port: int) -> tuple[str, int]:
-        """Return the URL's own host and port, for a library that must know the host's name. Without a URL, return `endpoint`.
-
-        Connections that Python code makes to it during an operation are redirected, so that faults reach them.
-        """
-        site: SiteDefaults = with_defaults(self.site, SiteDefaults)
-        return site.named_endpoint(self.node, port)
-
-    @property
-    def connection_options(self) -> Mapping[str, Any]:
-        """The options for connecting to this node. They differ from `options` if its URL has its own host, login or TLS settings."""
-        own = with_defaults(self.site, SiteDefaults).own_options.get(self.node.name)
-        return {**self.options, **own} if own else self.options
 
 
 class Membership(Protocol):
@@ -191,22 +67,6 @@ class Membership(Protocol):
         ...
 
 
-class ContainerMembership(Membership, Protocol):
-    """The `Membership` of a copy, whose containers the user has configured. An instance serves one change."""
-
-    async def identify(self, accesses: Sequence[Access]) -> None:
-        """Learn which member each node is. This is called first, while all of them serve."""
-        ...
-
-    def check_launch(self, container: Container) -> None:
-        """Raise Unsupported if `adapt_launch` could not make this container join."""
-        ...
-
-    def adapt_launch(self, launch: Launch) -> Launch:
-        """Return how the node that `join` has announced must start."""
-        ...
-
-
 class Target:
     """The base class of all targets. Override what your system supports; the defaults declare the rest as unsupported.
 
@@ -232,22 +92,13 @@ class Target:
     min_nodes   the smallest allowed number of nodes
     spread      a description of the nodes' roles, if they have any
     versions    the values of the option `version` for upgrades, oldest first; () if there is only one
-    downgrades  True if an older version can use a newer one's data
-    matrix      the folder with the rows for `splitbrain matrix`; None if it has no patterns to switch
     levels      its tunable consistency levels, for `splitbrain pacelc`: name -> the options that select it
     promises    the consistency models that it holds its system to, with their sources; the first row that applies counts
     url_schemes the schemes of the connection URLs that select it
-    servers     set by the harness: the servers that the user's URLs name
     planned_load  set by the harness: the run's workload with its options and keys, for `set_up`
-    variables   set by the harness: option -> the `env:NAME` that its value came from
-    untried_logins  set by the harness: the logins that the containers offer, until `check_login` has chosen one
-    url_arguments  set by the harness in a run by URL: the arguments that lead `heal` to the same data, without secrets
-    follower_refusals  set by the harness: the `Definite` errors that `ready` raised on the followers of the healthy system
-    workload_name  set by the harness in a run on created nodes: the workload, so that `set_up` can prepare just what that needs
+    run_facts   set by the harness: what else it knows about the run; for built-in targets
     shards      if its keys are divided among shards: a `Shard` for each, to be set in `set_up`
     reforms     True if its cluster needs an operator after faults: `form_cluster` is then called again after the final heal
-    fixed_load  True if the load is exactly what the plan says, and ends at the time limit
-    network     only if its nodes have no sockets: the network that carries their messages, on the local cluster only
     """
 
     name: ClassVar[str]
@@ -269,22 +120,13 @@ class Target:
     min_nodes: ClassVar[int] = 1
     spread: ClassVar[str] = ""
     versions: ClassVar[Sequence[str]] = ()
-    downgrades: ClassVar[bool] = False
-    matrix: ClassVar[Path | None] = None
     levels: ClassVar[Mapping[str, Mapping[str, Any]]] = {}
     promises: ClassVar[Sequence[Promise]] = ()
     url_schemes: ClassVar[Sequence[str]] = ()
-    servers: Sequence[Server] = ()
     planned_load: PlannedLoad = PlannedLoad()
-    variables: Mapping[str, str] = {}
-    untried_logins: Sequence[OfferedLogin] = ()
-    url_arguments: Sequence[str] = ()
-    follower_refusals: frozenset[str] = frozenset()
-    workload_name: str = ""
+    run_facts: RunFacts = RunFacts()
     shards: Sequence[Shard] = ()
     reforms: bool = False
-    fixed_load: bool = False
-    network: Any = None
 
     def __init__(self, options: Mapping[str, Any]) -> None:
         self.opt = options
@@ -300,17 +142,6 @@ class Target:
     def node_names(self, count: int) -> list[str]:
         """Return the names for `count` nodes."""
         return node_names(count)
-
-    def conduct(self, setup: Any, folder: Path) -> int | None:
-        """Execute a run whose plan prescribes each message, write its folder, and return the exit code.
-
-        Return None for any other plan, which then runs on a cluster.
-        """
-        return None
-
-    def draw_faults(self, plan: Any, nodes: Sequence[str]) -> tuple[list[dict[str, Any]], list[str]]:
-        """Return schedule lines for those of the plan's faults that the target samples itself, and the names of the others."""
-        return [], plan.nemesis
 
     def service(self, node: Node, site: Site) -> Service:
         """Return the process that `node` runs."""
@@ -467,10 +298,6 @@ class Target:
         """Return the nodes that should hold this key of `Replica.dump`, or None if that is unknown, so any node may lack it."""
         return None
 
-    def quorum(self, nodes: int) -> Quorum | None:
-        """Return N, R and W for this number of nodes, or None if it has no such quorums; staleness is then not predicted."""
-        return None
-
     def at(self, version: str) -> Target:
         """Return a copy of this target that runs another version."""
         other = copy.copy(self)
@@ -483,10 +310,6 @@ class Target:
 
     def membership(self) -> Membership | None:
         """Return how nodes join and leave, or None if the members cannot change."""
-        return None
-
-    def container_membership(self) -> ContainerMembership | None:
-        """Return how the nodes of a copy join and leave. With None, their containers are changed without telling the system."""
         return None
 
     def maintenance(self) -> Mapping[str, Callable[[Access], Any]]:
@@ -503,12 +326,7 @@ class Target:
         It is called while a replica is away, and never on a system that the run did not start. Change no setting, and do not exceed a
         retention that the owner has chosen and no replica could survive: return it in `held_by`. Raise `Unsupported` if there is no way.
         """
-        raise Unsupported(self.explain_no_recycling())
-
-    def explain_no_recycling(self) -> str:
-        """Return why no primary can be made to recycle its log, or "" if the target has a `recycle_log` of its own."""
-        has_own = type(self).recycle_log is not Target.recycle_log
-        return "" if has_own else "its target cannot make a primary recycle its log"
+        raise Unsupported(get_limitations(self).no_recycling)
 
     def full_disk_actions(self) -> FullDiskActions:
         """Return how to make a server need disk space. Without that, only the load can make it meet a full disk."""
@@ -525,13 +343,9 @@ class Target:
         """
         return {}
 
-    def explain_manual_restart(self) -> str:
-        """Return why the system may need an operator after its nodes have left one by one, or "". The default then avoids that."""
-        return ""
-
-    def explain_write_loss(self) -> str:
-        """Return why these settings may lose acknowledged writes, or "". A sweep names that in a note."""
-        return next((row.says for row in self.promises if row.loses_writes and row.applies(self.settings())), "")
+    def limitations(self) -> Limitations:
+        """Return what else the system cannot do with these settings. It is called before any node is contacted, and again later."""
+        return Limitations()
 
     def settings(self) -> Mapping[str, Any]:
         """Return what the conditions of `promises` are matched against: its options. Override it to add facts, such as the product."""
@@ -555,20 +369,9 @@ class Target:
         """
         return ()
 
-    def list_caveats(self) -> Sequence[str]:
-        """Return warnings for the verdict on how the owner's data is less safe than the run's. Called after `set_up`."""
-        return ()
-
-    def list_assumptions(self) -> Sequence[str]:
-        """Return the safe settings of the run's clients that an application's driver may lack, such as `acks=all`.
-
-        The verdict on an attached system names them beside its headline. Called after `read_settings`.
-        """
-        return ()
-
-    def list_overrides(self) -> Sequence[str]:
-        """Return the settings of an attached system that the run's sessions replace, each as `name=value`. Called after `read_settings`."""
-        return ()
+    def report_settings(self) -> SettingsReport:
+        """Return how the run's settings differ from the owner's. Called after `set_up` and `read_settings`."""
+        return SettingsReport()
 
     def promise(self, *subjects: str) -> Promise | None:
         """Return the first row of `promises` that covers one of these subjects and applies to its settings, or None."""
@@ -596,8 +399,19 @@ def get_failover_time(target: Target) -> float:
     return float(target.opt.get("T") or target.failover_s)
 
 
+def get_limitations(target: Target) -> Limitations:
+    """Return the limitations that the target declares, and those that follow from its promises and its methods."""
+    declared = target.limitations()
+    lossy_promise = next((row.says for row in target.promises if row.loses_writes and row.applies(target.settings())), "")
+    can_recycle = type(target).recycle_log is not Target.recycle_log
+    return declared._replace(
+        write_loss=declared.write_loss or lossy_promise,
+        no_recycling=declared.no_recycling or ("" if can_recycle else "its target cannot make a primary recycle its log"),
+    )
+
+
 def list_secrets(target: Target) -> list[str]:
     """Return the values of the target's options that must never be printed, longest first."""
     declared = get_declared_options(type(target))
-    secret = {name for name, option in declared.items() if option.secret} | set(target.variables)
+    secret = {name for name, option in declared.items() if option.secret} | set(target.run_facts.variables)
     return sorted({str(target.opt[name]) for name in secret if target.opt.get(name)}, key=len, reverse=True)

@@ -19,6 +19,7 @@ from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.private_targets import TeachingStore
 from splitbrain.harness.core.protocols.target import Target, get_failover_time
 from splitbrain.harness.experiments.batch import run_in_subprocess
 from splitbrain.harness.experiments.pacelc import pbs
@@ -193,7 +194,7 @@ def _predict(
     level_result: LevelResult, target: Target, seed: int, span: Span, read_lags: Sequence[ReadLag], events: Sequence[Mapping[str, Any]]
 ) -> None:
     """Add the prediction to the measurements, or the reason why there is none."""
-    quorum = target.quorum(len(span.nodes))
+    quorum = target.quorum(len(span.nodes)) if isinstance(target, TeachingStore) else None
     if quorum is None:
         level_result.unpredicted = "it does not use quorums of R and W"
         return

@@ -24,7 +24,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.harness.core.protocols.target import Quorum
+from splitbrain.harness.core.protocols.private_targets import Quorum
 
 TRIALS = 100_000  # the error of a probability is below 0.5 %, with 99 % confidence
 

@@ -20,6 +20,7 @@ import msgspec
 
 from splitbrain.harness.core.primary_support import can_name_primary
 from splitbrain.harness.core.protocols.points import MIN_PLACES_LIMIT_S
+from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.protocols.target import node_names
 from splitbrain.harness.core.registry import find, is_registered
 from splitbrain.harness.experiments.search.credit import Step, TraitScores
@@ -117,7 +118,7 @@ def _sample_faults(setup: Setup, nodes: Sequence[str], has_episodes: bool) -> li
     else:
         lines = sample(plan.nemesis, SAMPLE_SIZE)
     # An attached system gets only the faults that `run` would choose for it, and nodes without sockets have faults of their own.
-    if DEFAULT_NAMES.isdisjoint(plan.nemesis) or plan.is_borrowed or setup.target.network is not None:
+    if DEFAULT_NAMES.isdisjoint(plan.nemesis) or plan.is_borrowed or isinstance(setup.target, MessageTarget):
         return lines
     if setup.target.maintenance() and is_registered("faults", "maintenance"):
         lines += sample(["maintenance"], EXTRA_SAMPLE_SIZE)

@@ -61,7 +61,7 @@ class FollowerRefusals:
         if not error.startswith(DEFINITE):
             return error
         refusal = generalize_refusal(error)
-        if refusal in self._target.follower_refusals or self._is_learned(f, refusal):
+        if refusal in self._target.run_facts.follower_refusals or self._is_learned(f, refusal):
             return NOT_LEADER + error.removeprefix(DEFINITE)
         return error
 

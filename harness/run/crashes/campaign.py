@@ -24,6 +24,7 @@ from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.primary_support import can_name_primary
 from splitbrain.harness.core.protocols.maintenance import list_swept_actions
 from splitbrain.harness.core.protocols.points import Call
+from splitbrain.harness.core.protocols.target import get_limitations
 from splitbrain.harness.core.sweep import Case, Sweep
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.verdict import Reason
@@ -94,7 +95,7 @@ class Campaign:
     async def run(self) -> None:
         """Learn and sweep. The log is stored as far as the sweep got, even if this raises."""
         log = self._log
-        if why := self._runner.target.explain_write_loss():
+        if why := get_limitations(self._runner.target).write_loss:
             log.notes.append(f"these options give up durability: {why}")
         log.cut_short = "it was interrupted"
         self._open_session()

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
 from splitbrain.harness.core.protocols.applying import CHANGE_PENDING
 from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.protocols.private_targets import has_fixed_load
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.run.applications.application import Application
 from splitbrain.harness.run.applications.hidden_losses import HiddenLosses
@@ -93,7 +94,9 @@ def assemble_load(inputs: LoadInputs) -> LoadParts:
     plane: Any = running.cluster.plane if plan.urls else ClientFaultBackend(running.cluster.plane, events.emit)
     phases = Phases(events)
     load_stop = LoadStop(phases, events, view.say, is_single_failure=bool(plan.failure))
-    may_probe = not plan.urls and not running.target.fixed_load  # by URL, each probe would be a login; a fixed load allows no more requests
+    may_probe = not plan.urls and not has_fixed_load(
+        running.target
+    )  # by URL, each probe would be a login; a fixed load allows no more requests
     system = SystemState(running, events, folder / "logs", setup.failover_s, read_only, plan.seed, may_probe)
     final = FinalPhase(plan, loaded, workload, events, view.say, interrupted)
     clients = Clients(workload, loaded, setup.client, plane, events, lambda: final.extended_timeout_s, routes)

@@ -20,6 +20,7 @@ from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.generators import Thread
 from splitbrain.harness.core.op import NEMESIS
 from splitbrain.harness.core.protocols.full_disk import DISK_FULL
+from splitbrain.harness.core.protocols.private_targets import has_fixed_load
 from splitbrain.harness.core.row_events import ROW_LOAD
 from splitbrain.harness.core.service import get_recovery_allowance_s
 from splitbrain.harness.core.util.deadlines import run_until_stopped
@@ -60,7 +61,7 @@ class LoadDriver:
     def __init__(self, inputs: LoadInputs, parts: LoadParts, faults: Faults) -> None:
         self._inputs, self._parts, self._faults = inputs, parts, faults
         self._plan, self._events, self._healer = inputs.setup.plan, inputs.events, parts.recovery.healer
-        self._is_fixed_load = inputs.running.target.fixed_load  # the load is the user's choice, and ends at the time limit
+        self._is_fixed_load = has_fixed_load(inputs.running.target)  # the load is the user's choice, and ends at the time limit
         self._record = ScheduleRecord(faults.driver, inputs.folder / "schedule.toml", inputs.events.now)
         self._episodes = Episodes(
             faults.driver,

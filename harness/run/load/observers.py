@@ -7,6 +7,7 @@ from functools import partial
 
 from splitbrain.harness.core.coordination import ROW_DECIDED
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.run.clients.client_restarts import ClientRestarts
@@ -37,7 +38,7 @@ class Observers:
         self._impatient_clients = ImpatientClients(interpreter, parts.clients.workers)
         self._can_sample = can_sample(inputs.workload)
         # More requests would disturb the messages or system calls that the run counts.
-        is_counted = inputs.running.target.network is not None or bool(faults.driver.recorded_calls)
+        is_counted = isinstance(inputs.running.target, MessageTarget) or bool(faults.driver.recorded_calls)
         self._is_sampling = self._can_sample and parts.system.may_probe and not is_counted
         self._side_readers = self._make_side_readers() if parts.system.may_probe and not is_counted else None
         self._tasks: list[asyncio.Task[None]] = []

@@ -7,6 +7,7 @@ from splitbrain.harness.core.generators.bursts import stagger_in_bursts
 from splitbrain.harness.core.generators.spare_clients import SpareClients
 from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.protocols.conditions import Overlap
+from splitbrain.harness.core.protocols.private_targets import has_fixed_load
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.run.clients.client_routes import ClientRoutes
 from splitbrain.harness.run.clients.first_write_sync import FirstWriteSync, HeldLoad
@@ -26,7 +27,7 @@ def make_load(
     setup: Setup, workload: Workload, routes: ClientRoutes, emit: Emit, first_write: FirstWriteSync | None
 ) -> gen.Generator | None:
     """Return the run's load, or None if its rate is 0. It is endless, unless it is fixed. `first_write` is for a run with power cuts."""
-    plan, is_fixed = setup.plan, setup.target.fixed_load
+    plan, is_fixed = setup.plan, has_fixed_load(setup.target)
     if not plan.rate:
         return None
     load = routes.route_load(pace_load(workload, plan.rate, plan.seed, is_fixed))

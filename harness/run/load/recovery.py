@@ -8,6 +8,7 @@ from typing import Any
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.full_disk import DISK_FULL
+from splitbrain.harness.core.protocols.private_targets import MessageTarget, has_fixed_load
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.run.applications.application import Application
 from splitbrain.harness.run.load.clients import Clients
@@ -57,9 +58,9 @@ class Recovery:
         unrecovered = await self._wait_for_nodes()
         if self._phases.is_loading and self._application is not None:
             unrecovered = [*unrecovered, *await self._application.await_recovery(self._system.primaries, self._say, self._stop_load)]
-        if self._phases.is_loading and not unrecovered and not self._target.fixed_load:
+        if self._phases.is_loading and not unrecovered and not has_fixed_load(self._target):
             await self._client_recovery.wait(self._ready_timeout_s, self._say, self._stop_load)
-        if not unrecovered and self.may_still_fail_over() and self._target.network is None:
+        if not unrecovered and self.may_still_fail_over() and not isinstance(self._target, MessageTarget):
             await await_route(self._probe_route, self._ready_timeout_s, self._say, self._interrupted)
         await self._moved.await_proxies(self._ready_timeout_s)
         return unrecovered

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from splitbrain.harness.core.protocols.container_membership import get_container_membership
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.log_recycling import LOG_RECYCLING
 from splitbrain.harness.core.protocols.shards import list_shards
-from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.protocols.target import Target, get_limitations
 from splitbrain.harness.store.plan import Plan
 
 MEMBERSHIP, MAINTENANCE = "membership", "maintenance"  # each names a hook of the target, a fault and its effect
@@ -15,7 +16,7 @@ MEMBERSHIP, MAINTENANCE = "membership", "maintenance"  # each names a hook of th
 
 def list_hooks(target: Target) -> frozenset[str]:
     """Return those of the two that the target declares."""
-    has_membership = target.membership() is not None or target.container_membership() is not None
+    has_membership = target.membership() is not None or get_container_membership(target) is not None
     declared = {MEMBERSHIP: has_membership, MAINTENANCE: bool(target.maintenance())}
     return frozenset(hook for hook, is_declared in declared.items() if is_declared)
 
@@ -32,7 +33,7 @@ def _describe_log_recycling(plan: Plan, target: Target) -> Mechanism:
     """Return the mechanism of `log_recycling`, which is the target's, and no cluster's."""
     if plan.is_borrowed:
         return Mechanism(LOG_RECYCLING, works=False, why="it could cost a replica its log for good, so it needs a copy: --compose FILE")
-    if why := target.explain_no_recycling():
+    if why := get_limitations(target).no_recycling:
         return Mechanism(LOG_RECYCLING, works=False, why=why)
     return Mechanism(LOG_RECYCLING, "the target's own requests")
 
@@ -47,7 +48,7 @@ def find_reservations(plan: Plan, target: Target) -> dict[str, str]:
 
 def _explain_unsafe_replacement(plan: Plan, target: Target) -> str:
     """Return why replacing a member could fail on a correct system, or ""."""
-    if plan.compose_files and target.container_membership() is None:
+    if plan.compose_files and get_container_membership(target) is None:
         return f"{target.name} cannot tell a copy's members of a change"
     if plan.compose_files and {"io_error", "io-error"} & set(plan.nemesis):
         return "a copy's nodes cannot be replaced while their system calls are traced"

@@ -7,7 +7,9 @@ from collections.abc import Collection
 from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
 from splitbrain.harness.core.followers import is_built_in
 from splitbrain.harness.core.primary_support import explain_no_primary
-from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.protocols.container_membership import get_container_membership
+from splitbrain.harness.core.protocols.private_targets import MessageTarget
+from splitbrain.harness.core.protocols.target import Target, get_limitations
 from splitbrain.harness.core.reach import REINSTALL_STEP, Reach
 from splitbrain.harness.core.registry import is_registered
 from splitbrain.harness.core.system_files import FileTarget
@@ -21,7 +23,7 @@ UNSUPPORTED_STEP = "`splitbrain doctor` says what it needs here"
 def describe_reach(target: Target, plan: Plan, node_count: int, unsupported: Collection[str]) -> Reach:
     """Return what applies to this system. `unsupported` are the faults that the schedule wanted, and the cluster lacks."""
     reach = Reach()
-    if plan.urls or target.network is not None:  # the verdict already says that the servers were out of reach, or they have no files
+    if plan.urls or isinstance(target, MessageTarget):  # the verdict already says that the servers were out of reach, or they have no files
         return reach
     if node_count > 1:
         _add_leaders(reach, target, plan.seed)
@@ -47,7 +49,7 @@ def _add_crash_kinds(reach: Reach, target: Target, plan: Plan) -> None:
     steps = {}
     if "process" not in target.unpromised() and "kill" not in plan.admission.unsuitable:
         steps["stalled-thread"] = "--schedule repeated-restarts"
-        if not target.explain_manual_restart():
+        if not get_limitations(target).manual_restart:
             steps["stop"] = "--schedule clean-restarts"
     if "power" in reach.steps:
         steps["held-syncs"] = "--schedule unfinished-syncs"
@@ -93,9 +95,9 @@ def _add_snapshots(reach: Reach, target: Target, node_count: int) -> None:
 def _list_faults(target: Target, plan: Plan, node_count: int) -> list[str]:
     """Return the faults that reach code of their own, and that the system is meant to survive."""
     faults = []
-    if POWER_EFFECT not in target.unpromised() and not target.explain_write_loss():
+    if POWER_EFFECT not in target.unpromised() and not get_limitations(target).write_loss:
         faults.append("power")
-    membership = target.container_membership() if plan.attach else target.membership()
+    membership = get_container_membership(target) if plan.attach else target.membership()
     if membership is not None and node_count > 2:  # of fewer nodes, none can leave without ending the majority
         faults.append("membership")
     if target.maintenance():

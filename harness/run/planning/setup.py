@@ -27,9 +27,11 @@ from splitbrain.harness.core.primary_support import can_name_primary, explain_no
 from splitbrain.harness.core.protocols.capabilities import CasRegister, Directed, client_of, missing, own_name
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.points import OPTIONAL_POINT_EFFECT, POINT_EFFECT
+from splitbrain.harness.core.protocols.private_targets import MessageTarget, has_fixed_load
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.shards import list_shards
-from splitbrain.harness.core.protocols.target import Access, PlannedLoad, Target, get_failover_time, node_names
+from splitbrain.harness.core.protocols.target import Access, Target, get_failover_time, get_limitations, node_names
+from splitbrain.harness.core.protocols.target_records import PlannedLoad
 from splitbrain.harness.core.protocols.varied_sql import SQL, HasVariedSql
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.registry import find, is_registered, list_registered
@@ -153,7 +155,7 @@ class Setup(NamedTuple):
             (*admission.without_data, *admission.without_replica),
             admission.controller,
             addressing=admission.addressing,
-            no_recycling=self.target.explain_no_recycling(),
+            no_recycling=get_limitations(self.target).no_recycling,
             has_restart_policy=admission.has_restart_policy,
             coordination=admission.coordination,
             is_unreplicated=admission.replicas == 1,
@@ -188,12 +190,12 @@ class Setup(NamedTuple):
             chosen=plan.chosen_faults,
             excluded=plan.excluded_faults,
             tried_places=plan.tried_places,
-            round_limit_s=plan.round_limit if plan.is_measured_in_episodes and not self.target.fixed_load else 0.0,
+            round_limit_s=plan.round_limit if plan.is_measured_in_episodes and not has_fixed_load(self.target) else 0.0,
         )
         if plan.failure and plan.has_only_default_faults:
             design = self.design_failure()
             request = request._replace(episode={"name": plan.failure, "says": design.says, "line": design.lines})
-        elif not plan.schedule:
+        elif not plan.schedule and isinstance(self.target, MessageTarget):
             lines, nemesis = self.target.draw_faults(plan, nodes)  # the target samples some faults itself, and leaves the rest
             request = request._replace(lines=lines, nemesis=nemesis)
         if (topology := plan.admission.topology) is not None:
@@ -206,7 +208,7 @@ class Setup(NamedTuple):
             known["mechanisms"] = fit_mechanisms(known["mechanisms"], plan, self.target)
         if known.get("mechanisms") is not None or topology is not None:  # a random mix leaves out what the system need not survive
             known["unpromised"] |= {**self.unsuitable, **self.unpromised}
-        if not plan.schedule and (why := self.target.explain_manual_restart()):
+        if not plan.schedule and (why := get_limitations(self.target).manual_restart):
             known["unpromised"] |= {"stop": why}
         if not plan.attach:  # a search chooses its episodes before any node exists
             known.setdefault("has_controllers", expects_controllers(self.target, nodes))
@@ -253,7 +255,7 @@ def set_up(plan: Plan, sweep: SweepSettings | None = None) -> Setup:
     target = make_target(plan)
     plan, workload = settle_workload(plan, target)
     if not plan.attach and not plan.crash and sweep is None:  # a sweep also crashes what the first write creates
-        target.workload_name = workload.name
+        target.run_facts = target.run_facts._replace(workload_name=workload.name)
     if isinstance(target, FileTarget):
         target.is_on_copy = bool(plan.compose_files)
         target.accept_run(workload.name, bool(plan.via))
@@ -445,7 +447,7 @@ def _check_cluster(setup: Setup) -> None:
     if not plan.attach and plan.nodes < target.min_nodes:
         spread = f": {target.spread}" if target.spread else ""
         raise UsageError(f"{target.name} needs {target.min_nodes} nodes, not {plan.nodes}{spread}", way_out=f"--nodes {target.min_nodes}")
-    if target.network is not None and plan.cluster != "local":
+    if isinstance(target, MessageTarget) and plan.cluster != "local":
         raise UsageError(f"nodes of {target.name} have no sockets, so they run only on the local cluster", way_out="--cluster local")
     if plan.keep and not setup.cluster.keeps:
         message = f"nodes of the {plan.cluster} cluster exit with the run, so they cannot be kept"

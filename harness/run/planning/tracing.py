@@ -11,7 +11,8 @@ from splitbrain.harness.check.rules.tracing_harm import find_refused_sudo
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.points import MIN_PLACES_LIMIT_S, PLACES, TRACED_START_FAILED
-from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.protocols.private_targets import MessageTarget
+from splitbrain.harness.core.protocols.target import Target, get_limitations
 from splitbrain.harness.run.planning.reach import COPY_STEP
 from splitbrain.harness.store.events import EventLog, read_events
 from splitbrain.harness.store.plan import Plan
@@ -34,9 +35,9 @@ def explain_untraced(plan: Plan, target: Target, cluster: type[Cluster]) -> str:
         return f"tracing begins with a restart, and {why}"
     if plan.copy is not None and plan.copy.jobs:
         return f"tracing needs new containers, which could lose what the one-shot service {plan.copy.jobs[0]} has set up"
-    if why := target.explain_manual_restart():
+    if why := get_limitations(target).manual_restart:
         return why
-    return "the nodes have no files" if target.network is not None else ""
+    return "the nodes have no files" if isinstance(target, MessageTarget) else ""
 
 
 def explain_default_without_places(plan: Plan) -> str:

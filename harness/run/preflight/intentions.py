@@ -9,6 +9,7 @@ import msgspec
 from splitbrain.harness.core.protocols.conditions import EVENT as CONDITIONS
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions, ReadAfterWrite
 from splitbrain.harness.core.protocols.points import PLACES
+from splitbrain.harness.core.protocols.private_targets import MessageTarget, has_fixed_load
 from splitbrain.harness.core.protocols.shards import list_shards
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.reach import REACH_EVENT, Reach
@@ -28,13 +29,13 @@ def record_intentions(events: EventLog, setup: Setup, workload: Workload, driver
         # The reads beside the load are not in the history, where this condition is looked for.
         workload_conditions = [condition for condition in workload_conditions if not isinstance(condition, ReadAfterWrite)]
     hint = driver.failover_hint if setup.plan.admission.fails_over else "nothing was detected that would replace a failed primary"
-    declared = DeclaredConditions(workload_conditions, driver.provokes, elections, hint, setup.target.network is None)
+    declared = DeclaredConditions(workload_conditions, driver.provokes, elections, hint, not isinstance(setup.target, MessageTarget))
     events.emit(CONDITIONS, msgspec.to_builtins(declared))
-    if setup.target.fixed_load:
+    if has_fixed_load(setup.target):
         events.emit("fixed-load", {})
     events.emit("other-workloads", {"names": list_other_workloads(setup.load_target, workload.name)})
     reach = describe_reach(setup.target, setup.plan, member_count, driver.passed_over)
-    if "kill" in driver.asked and driver.episodes and not setup.plan.failure and setup.target.network is None:
+    if "kill" in driver.asked and driver.episodes and not setup.plan.failure and not isinstance(setup.target, MessageTarget):
         reach.steps[PLACES] = driver.untraced or explain_default_without_places(setup.plan) or "--nemesis default, with more time"
     if setup.application is not None:
         reach = Reach()  # its steps lead to code of the database, which is not under test

@@ -35,8 +35,9 @@ async def update_promise(setup: Setup, access: Access, emit: Callable[[str, Mapp
     if setup.plan.attach:
         # An option that the user left open, and that the target has now filled in, has the system's own value.
         own = [f"{name}={value}" for name, value in target.opt.items() if given.get(name) in ("", None) and value != given.get(name)]
-        emit("overrides", {"settings": list(target.list_overrides()), "own": own})
-        if assumed := list(target.list_assumptions()):
+        report = target.report_settings()
+        emit("overrides", {"settings": list(report.overrides), "own": own})
+        if assumed := list(report.assumptions):
             emit("client-assumptions", {"settings": assumed})
     model = setup.get_promised_model()
     if model != setup.plan.promised:

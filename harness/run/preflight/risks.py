@@ -42,7 +42,7 @@ async def record_risks(setup: Setup, access: Access, emit: Callable[[str, Mappin
     recorded.standing = await read_standing_risks(target, access)
     if setup.plan.failure and setup.describe_layout().has_replicas and not recorded.fails_over:
         emit(UNMANAGED_EVENT, {"usual_manager": setup.plan.admission.coordination.usual_manager})
-    for caveat in target.list_caveats():
+    for caveat in target.report_settings().caveats:
         emit("untested", {"says": caveat})
     if recorded.found or recorded.unread or recorded.standing:
         emit(RISKS_EVENT, msgspec.to_builtins(recorded))

@@ -22,13 +22,13 @@ CONNECTIONS_PER_CLIENT = 2  # one to the primary, and one to its own node
 def admit_run(setup: Setup, run_id: str, confirmed: bool) -> Setup:
     """Return the set-up with the clients and connections that the servers have room for. Raise SplitbrainError unless it may write."""
     plan, target = setup.plan, setup.target
-    clients = plan.threads(len(target.servers))
+    clients = plan.threads(len(target.run_facts.servers))
     if plan.max_connections < CONNECTIONS_PER_CLIENT * clients:
         message = f"{clients} clients need up to {CONNECTIONS_PER_CLIENT * clients} connections, but the cap is {plan.max_connections}"
         raise UsageError(message, way_out="lower --concurrency, or raise --max-connections")
     if not (math.isfinite(plan.max_traffic) and plan.max_traffic > 0):
         raise UsageError(f"--max-traffic {plan.max_traffic} is not a positive number", way_out="give megabytes, such as --max-traffic 200")
-    _check_faults(setup.schedule(target.node_names(len(target.servers))))
+    _check_faults(setup.schedule(target.node_names(len(target.run_facts.servers))))
     survey = asyncio.run(run_preflight(target))
     check_fit(target, setup.workload, setup.options)  # the survey may have shown that this server lacks a capability
     if (fitted := fit_clients(survey, clients, plan.admission.may_reduce_clients)) != clients:
@@ -42,7 +42,7 @@ def admit_run(setup: Setup, run_id: str, confirmed: bool) -> Setup:
 
 def admit_series(plan: Plan, target: Target, duration: str, confirmed: bool) -> None:
     """Ask once for all runs that repeat this plan. Raise SplitbrainError unless they may write to its URLs."""
-    servers = ", ".join(server.label for server in target.servers)
+    servers = ", ".join(server.label for server in target.run_facts.servers)
     intro = (
         f"this repeats the run on {servers}, one run at a time, for up to {duration} and a few final runs; each writes and then removes:"
     )

@@ -21,6 +21,7 @@ from splitbrain.harness.clusters.kubernetes.kubectl import KubectlError
 from splitbrain.harness.clusters.local import leftovers as on_this_machine
 from splitbrain.harness.core.errors import SetupError, format_error
 from splitbrain.harness.core.protocols.cluster import Attach
+from splitbrain.harness.core.protocols.target_records import RunFacts
 from tests.harness.fake_leftovers import describe_node, engine, machine, run_heal
 
 __all__ = ["engine", "machine"]  # fixtures
@@ -108,7 +109,7 @@ def test_a_crashed_run_gets_three_rounds_and_only_the_last_one_is_reported(engin
 
 @pytest.mark.parametrize(("detected", "listening"), [(["db"], ["other"]), ([], ["db"]), ([], [])])
 async def test_a_dead_runs_data_is_removed_where_its_system_is_found(monkeypatch, detected, listening):
-    target = SimpleNamespace(name="redis", ports=[6379], opt={"its": "options"}, untried_logins=())
+    target = SimpleNamespace(name="redis", ports=[6379], opt={"its": "options"}, run_facts=RunFacts())
     project, steps = SimpleNamespace(seen="seen", site=AsyncMock()), MagicMock()
     steps.open_project.return_value = contextlib.nullcontext(project)
     steps.detect_instances.return_value, steps.find_listening.return_value = detected, listening

@@ -191,7 +191,7 @@ async def test_a_run_waits_for_a_server_that_is_starting(servers, monkeypatch):
 
     monkeypatch.setattr(logins.asyncio, "sleep", start)
     await logins.await_logins(target, site)
-    assert (target.opt["user"], target.untried_logins) == ("app", [])
+    assert (target.opt["user"], target.run_facts.untried_logins) == ("app", [])
 
 
 async def test_a_run_does_not_wait_longer_than_its_ready_timeout(servers):

@@ -12,7 +12,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.cli.commands.pacelc_command import select_levels
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.protocols.target import Quorum
+from splitbrain.harness.core.protocols.private_targets import Quorum
 from splitbrain.harness.experiments.pacelc import pbs, scatter
 from splitbrain.harness.experiments.pacelc.letters import classify_healthy, classify_partitioned
 from splitbrain.harness.experiments.pacelc.level import check_time, collect_round_trips

@@ -65,12 +65,12 @@ def load(url):
 )
 def test_applications_url_names_the_same_servers_with_and_without_its_password(url, name, servers):
     target = load(url)
-    assert (target.name, " ".join(server.label for server in target.servers)) == (name, servers)
+    assert (target.name, " ".join(server.label for server in target.run_facts.servers)) == (name, servers)
     assert (target.opt["user"], target.opt["password"]) == ("app", "Zq7") and target.opt.get("database", "2") in ("shop", "2", "")
     stored = [strip_credentials(each) for each in split_urls(url, ())[1]]
     again = make_target(Plan(name, urls=stored))
     assert "Zq7" not in "".join(stored) and again.opt["user"] == "app"
-    assert [server.label for server in again.servers] == servers.split()
+    assert [server.label for server in again.run_facts.servers] == servers.split()
 
 
 @pytest.mark.parametrize(
@@ -125,7 +125,7 @@ def test_postgres_honours_other_drivers_parameters(url, expected):
     ],
 )
 def test_mysql_honours_other_drivers_parameters(url, expected):
-    options = load(url).servers[0].options
+    options = load(url).run_facts.servers[0].options
     assert {name: options.get(name, "") for name in expected} == expected
 
 
@@ -139,7 +139,7 @@ def test_postgres_service_gives_the_server_and_the_login(tmp_path):
     (tmp_path / ".pg_service.conf").write_text("[shop]\nhost=db\nhostaddr=127.0.0.9\nport=7\nuser=app\npassword=Zq7\ndbname=shop\n")
     for url in ("postgresql://?service=shop", "service=shop"):
         target = load(url)
-        assert target.servers[0].label == "127.0.0.9:7"
+        assert target.run_facts.servers[0].label == "127.0.0.9:7"
         assert [target.opt[name] for name in ("server_name", "password", "database")] == ["db", "Zq7", "shop"]
 
 
@@ -237,4 +237,4 @@ def test_postgres_goes_only_to_the_server_that_the_url_means(tmp_path, monkeypat
     (tmp_path / ".pg_service.conf").write_text("[shop]\nhost=db\nhostaddr=127.0.0.9\nport=7\n")
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
-    assert [each.label for each in load(url).servers] == [server]
+    assert [each.label for each in load(url).run_facts.servers] == [server]

@@ -37,12 +37,12 @@ async def lab():
         writer.close()
 
     async def connect():
-        reader, writer = await asyncio.open_connection(*access.endpoint(target.servers[0].port))
+        reader, writer = await asyncio.open_connection(*access.endpoint(target.run_facts.servers[0].port))
         connections_to_close.append(writer)
         return reader, writer
 
     server, target, connections_to_close = await asyncio.start_server(echo, "127.0.0.1", 0), Echo({}), []
-    target.servers = [Server(*server.sockets[0].getsockname())]
+    target.run_facts = target.run_facts._replace(servers=[Server(*server.sockets[0].getsockname())])
     site = UrlSite(target)
     relay = UrlRelay(site.servers, Caps(2, 0.001))
     backend = UrlBackend(site, relay)

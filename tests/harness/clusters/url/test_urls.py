@@ -150,9 +150,12 @@ def test_url_in_place_of_a_path_is_refused_without_its_password(command, capsys,
 def test_heal_hint_has_the_options_but_no_secret(monkeypatch):
     monkeypatch.setenv("PW", "Zq7-secret")
     first, second = (load(f"s3://app:Zq7@{name}", endpoint="http://127.0.0.1:9", password="env:PW") for name in ("shop", "mall"))
-    assert format_heal_command(first.url_arguments) == "splitbrain heal s3://app@shop -o endpoint=http://127.0.0.1:9 -o password=env:PW"
+    assert (
+        format_heal_command(first.run_facts.url_arguments)
+        == "splitbrain heal s3://app@shop -o endpoint=http://127.0.0.1:9 -o password=env:PW"
+    )
     assert list_places(first) != list_places(second)
-    assert make_target(Plan("mariadb", urls=["mysql://app@localhost/shop"])).url_arguments[0] == "mariadb"
+    assert make_target(Plan("mariadb", urls=["mysql://app@localhost/shop"])).run_facts.url_arguments[0] == "mariadb"
 
 
 def test_shrink_asks_once_and_passes_the_url_to_one_run_at_a_time(monkeypatch, capsys, tmp_path):
@@ -225,7 +228,7 @@ def test_mysql_reads_option_files_before_the_environment(tmp_path, monkeypatch):
 def test_url_becomes_options(url, port, expected, monkeypatch):
     monkeypatch.setenv("REDISCLI_AUTH", "from-env")
     target = load(url)
-    assert target.servers[0].port == port and {name: target.opt[name] for name in expected} == expected
+    assert target.run_facts.servers[0].port == port and {name: target.opt[name] for name in expected} == expected
 
 
 def test_lone_name_in_a_redis_url_is_the_password_if_there_is_no_other(monkeypatch):

@@ -7,6 +7,8 @@ import pytest
 
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.protocols.target_records import Limitations
 from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.store.crashes import NOT_INJECTED, NOT_PRODUCED, Crash
 from tests.harness.failed_sweep import decide_verdict
@@ -172,8 +174,8 @@ async def test_data_whose_checks_have_grown_slow_is_wiped(runner):
 
 @pytest.mark.parametrize("has_leader", [True, False])
 async def test_a_cluster_is_crashed_in_each_role_or_the_log_says_that_it_was_not(runner, has_leader):
-    members = {"primaries": print, "explain_write_loss": lambda self: "fsync is off", "maintenance": lambda self: {"merge": print}}
-    runner.serving, runner.target = ["n1", "n2"], type("Store", (), members)()
+    members = {"primaries": print, "limitations": lambda self: Limitations("fsync is off"), "maintenance": lambda self: {"merge": print}}
+    runner.serving, runner.target = ["n1", "n2"], type("Store", (Target,), members)({})
     runner.find_node = AsyncMock(side_effect={"leader": "n2", "follower": "n1"}.get if has_leader else ["", ""])
     log, roles = await runner.sweep(KILL), ["leader", "follower"] if has_leader else [""]
     assert [(crash.role, crash.action, crash.warm_up >= 50) for crash in runner.tried if crash.during == "maintenance"] == [

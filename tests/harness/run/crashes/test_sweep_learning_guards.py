@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.run.crashes import campaign
 from splitbrain.harness.store.crashes import NOT_PRODUCED, Crash, SweepSettings
@@ -18,7 +19,7 @@ __all__ = ["runner"]  # a fixture
 
 def make_cluster(runner):
     runner.serving = ["n1", "n2"]
-    runner.target = type("Store", (), {"primaries": print, "explain_write_loss": str, "maintenance": dict})()
+    runner.target = type("Store", (Target,), {"primaries": print})({})
     runner.find_node = AsyncMock(side_effect={"leader": "n2", "follower": "n1"}.get)
 
 

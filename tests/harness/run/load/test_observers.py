@@ -28,7 +28,7 @@ WRITE, HEAL = Op(0, 0, 0, INVOKE, "add", 1), Op(0, 0, NEMESIS, OK, "heal", {"of"
 def list_calls(op, may_probe=True, recorded_calls=()):
     world = Mock()
     world.inputs.workload = SetWorkload(WorkloadContext(["n1"], 1, "", {}, "", 1))
-    world.inputs.running.target.network, world.faults.driver.recorded_calls = None, recorded_calls
+    world.faults.driver.recorded_calls = recorded_calls
     world.parts.clients.workers, world.parts.system.may_probe = [], may_probe
     world.parts.system.active_faults.observe.return_value = ["a lifted fault"]
     Observers(world.inputs, world.parts, world.faults, world.record, world.episodes, world.interpreter).observe(op)

@@ -9,6 +9,7 @@ import pytest
 
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.errors import NotLeader
+from splitbrain.harness.core.protocols.target_records import RunFacts
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.run.clients.client_routes import ClientRoutes
 from splitbrain.harness.run.clients.leader_routes import LeaderRoutes
@@ -66,7 +67,7 @@ async def test_a_writer_is_a_new_process_at_the_leader_and_again_at_its_own_node
     monkeypatch.setattr("splitbrain.harness.run.clients.leader_routes.STAY_PER_OPENING", 0)
     workload = make_workload()
     workers = [ClientWorker(workload, Client, node) for node in NODES * 2]
-    routes = LeaderRoutes(SimpleNamespace(follower_refusals=()), workload, ClientRoutes(Mock(), NODES), workers, Mock())
+    routes = LeaderRoutes(SimpleNamespace(run_facts=RunFacts()), workload, ClientRoutes(Mock(), NODES), workers, Mock())
     nodes_of = defaultdict(set)
     for op in await play(tmp_path, workers, gen.each_thread([WRITE] * 6), routes.observe):
         nodes_of[op.process].add(op.node)
