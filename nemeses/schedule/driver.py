@@ -201,7 +201,7 @@ class ScheduleDriver:
         """Return the episode that was given as data, or none if the gate refuses its faults."""
         episode = Episode(given["name"], Path(given["name"]), given["line"], says=given["says"])
         self._note_refused_options(episode.tables)
-        if missing := list_missing_faults(episode, self._context):
+        if missing := list_missing_faults(episode.parse_lines(self._context), self._context):
             self.left_out_episodes = {episode.name: missing}
             return []
         return [episode]
@@ -223,8 +223,9 @@ class ScheduleDriver:
         data, context = load_schedule(path), self._context
         features = list_features(cluster, self._episodes_limit_s)
         uninstalled = cluster.hooks.difference(self.faults)  # an editable installation keeps the entry points that it began with
-        listed = read_episodes(data, path, context, features - uninstalled)
-        missing = {episode.path: list_missing_faults(episode, context) for episode in listed}  # files in two folders may share a name
+        read = read_episodes(data, path, context, features - uninstalled)
+        listed = [episode for episode, _ in read]
+        missing = {episode.path: list_missing_faults(lines, context) for episode, lines in read}  # files in two folders may share a name
         playable = [episode for episode in listed if not missing[episode.path]]
         if data.get("otherwise") and not (cluster.elections and playable):
             replacement = schedule_path(data["otherwise"], path.parent)

@@ -93,8 +93,10 @@ def list_features(cluster: ScheduleCluster, limit_s: float = 0.0) -> set[str]:
     return features
 
 
-def read_episodes(data: Mapping[str, Any], path: Path, context: ScheduleContext, features: Collection[str] = FEATURES) -> list[Episode]:
-    """Return the episodes that the schedule file `path` lists in its `data`. Raise UsageError if one is invalid."""
+def read_episodes(
+    data: Mapping[str, Any], path: Path, context: ScheduleContext, features: Collection[str] = FEATURES
+) -> list[tuple[Episode, list[Line]]]:
+    """Return the episodes that the schedule file `path` lists in its `data`, with their lines. Raise UsageError if one is invalid."""
     tables = data.get("episode", [])
     if not isinstance(tables, list) or not all(isinstance(table, dict) for table in tables):
         raise UsageError(f"{path}: episode = {tables!r} is not a list of [[episode]] tables", way_out=EPISODE_HINT)
@@ -126,7 +128,7 @@ def _read_requirements(table: Mapping[str, Any], location: str) -> set[str]:
     return set(required)
 
 
-def _read_episode(table: Mapping[str, Any], location: str, folder: Path, context: ScheduleContext) -> Episode:
+def _read_episode(table: Mapping[str, Any], location: str, folder: Path, context: ScheduleContext) -> tuple[Episode, list[Line]]:
     if unknown := sorted(set(table) - set(EPISODE_KEYS)):
         raise UsageError(f"{location}: unknown key {unknown[0]!r}", way_out=f"available: {', '.join(EPISODE_KEYS)}")
     if not isinstance(table.get("schedule"), str):
@@ -138,9 +140,10 @@ def _read_episode(table: Mapping[str, Any], location: str, folder: Path, context
     episode = Episode(path.stem, path, data["line"], str(table.get("group", "")), says=str(data.get("says", "")))
     if "due" in table:
         episode = episode._replace(due_s=parse_seconds(table["due"], context.failover_s, f"{location}: due"))
-    for number, (raw, line) in enumerate(zip(episode.tables, episode.parse_lines(context), strict=True), 1):
+    lines = episode.parse_lines(context)
+    for number, (raw, line) in enumerate(zip(episode.tables, lines, strict=True), 1):
         _check_line(raw, line, f"{path}, [[line]] {number}", context)
-    return episode
+    return episode, lines
 
 
 def _check_line(raw: Mapping[str, Any], line: Line, location: str, context: ScheduleContext) -> None:
@@ -156,9 +159,9 @@ def _check_line(raw: Mapping[str, Any], line: Line, location: str, context: Sche
         raise UsageError(f"{location}: this line repeats until the run ends, so its episode would too", way_out="add times = 3")
 
 
-def list_missing_faults(episode: Episode, context: ScheduleContext) -> list[str]:
-    """Return the faults that the episode needs, and that this run cannot or may not inject."""
-    active = [line for line in episode.parse_lines(context) if not line.is_left_out]
+def list_missing_faults(lines: Sequence[Line], context: ScheduleContext) -> list[str]:
+    """Return the faults that an episode's lines need, and that this run cannot or may not inject."""
+    active = [line for line in lines if not line.is_left_out]
     return sorted({line.fault for line in active} & context.impossible)
 
 

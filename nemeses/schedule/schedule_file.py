@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 import tomllib
 from collections.abc import Mapping, Sequence
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -45,9 +46,9 @@ def schedule_path(path_or_name: str, folder: Path = Path()) -> Path:
 
 
 def load_schedule(path: Path) -> dict[str, Any]:
-    """Return the tables of a schedule file, always with "line". Raise UsageError if its top level is invalid."""
+    """Return the tables of a schedule file, always with "line"; they must not be changed. Raise UsageError if its top level is invalid."""
     try:
-        data = load_toml(path)
+        data = _load_shipped(path) if path.parent == SHIPPED_FOLDER else load_toml(path)
     except OSError as error:
         raise UsageError(f"{path} cannot be read: {error}", way_out="give the path of a schedule.toml") from error
     except tomllib.TOMLDecodeError as error:
@@ -70,6 +71,12 @@ def load_schedule(path: Path) -> dict[str, Any]:
         hint = 'beside [[episode]] tables, otherwise = "mix" names the schedule for systems without elections'
         raise UsageError(f"{path}: otherwise = {otherwise!r} does not name a replacement for episodes", way_out=hint)
     return {**data, "line": lines}
+
+
+@cache
+def _load_shipped(path: Path) -> dict[str, Any]:
+    """Read it only once: each set-up of the default schedule needs dozens of these files."""
+    return load_toml(path)
 
 
 def read_schedule(path: Path, context: ScheduleContext) -> list[Line]:

@@ -81,7 +81,7 @@ class Conditions:
 
     def has(self, kind: str, subject: Any) -> bool:
         """Return whether any fault has this effect on a node or a pair."""
-        return any(effect.kind == kind and subject in effect.subjects for effect in self.effects.values())
+        return bool(self.effects) and any(effect.kind == kind and subject in effect.subjects for effect in self.effects.values())
 
     def has_started(self, server: Server) -> bool:
         """Return whether a server listens, even if it is paused."""
