@@ -228,7 +228,10 @@ def run_arguments(arguments: Sequence[str], limit_s: float, cwd: str | None = No
     if threading.current_thread() is threading.main_thread():
         # Use a helper thread. In the main thread, a signal handled between starting and registering the child would miss it.
         with forward_signals(), ThreadPoolExecutor(1) as pool:
-            return pool.submit(run_arguments, arguments, limit_s, cwd, removes_copy).result()
+            run = pool.submit(run_arguments, arguments, limit_s, cwd, removes_copy)
+            while not run.done():
+                wait([run], RECOUNT_INTERVAL_S)  # a signal that comes just before a wait is handled only after it
+            return run.result()
     return run_child(arguments, limit_s, cwd, removes_copy)
 
 

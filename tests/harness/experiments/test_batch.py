@@ -31,13 +31,19 @@ def begun(monkeypatch):
         child.wait()
 
 
+def signal_process(number):
+    os.kill(os.getpid(), number)
+
+
+@pytest.mark.parametrize("send", [signal_process, signal.raise_signal], ids=["wakes the main thread", "leaves it waiting"])
 @pytest.mark.parametrize("number", batch.SIGNALS)
-def test_signal_during_child_start_is_forwarded_as_sigterm(begun, monkeypatch, number):
+def test_signal_during_child_start_is_forwarded_as_sigterm(begun, monkeypatch, number, send):
+    monkeypatch.setattr(batch, "RECOUNT_INTERVAL_S", 0.01)
     begin = subprocess.Popen
 
     def begin_and_be_told(command, **options):
         child = begin(command, **options)
-        os.kill(os.getpid(), number)
+        send(number)
         time.sleep(0.05)  # the main thread is told meanwhile
         return child
 
