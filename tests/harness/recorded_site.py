@@ -28,6 +28,7 @@ class Site:
         self.relay, self.rows, self.checkpoints, self.seen, self.failures = Relay(), {}, [], [], 0
         self.unseen, self.views, self.opened, self._taken = {}, set(), Opened([self], {}), {}
         self.news, self.tasks, self.servers = asyncio.Event(), [], []
+        self.late_work = []
 
     async def listen(self, handle):
         self.servers.append(await asyncio.start_server(handle, "127.0.0.1", 0))
@@ -50,6 +51,8 @@ class Site:
             server.close()
 
     async def call(self, do, **fields):
+        while self.late_work and do in ("quiet", "next"):  # a timer might fire before the recorder has read the answer
+            self.late_work.pop(0)()
         if do == "refresh":
             return {"web": {"was_connected": bool(self.failures)}}
         return json.loads(json.dumps(await getattr(self.relay, f"do_{do}")(**fields)))
@@ -93,7 +96,7 @@ class Site:
             self.news.set()
             return 201, b'{"id": 7}'
         if action == "late":
-            asyncio.get_running_loop().call_later(0.1, lambda: self.write(table, name=name))
+            self.late_work.append(lambda: self.write(table, name=name))
         elif action == "poll":
             await self.news.wait()
         elif action == "call":

@@ -106,7 +106,8 @@ def run_grpc():
 def connect_grpc(port):
     import grpc
 
-    return grpc.insecure_channel(f"ipv4:127.0.0.1:{port}", [("grpc.enable_http_proxy", 0)])
+    options = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1)]  # channels would share a connection
+    return grpc.insecure_channel(f"ipv4:127.0.0.1:{port}", options)
 
 
 def grpc_grpcio(port, _):

@@ -70,11 +70,11 @@ async def test_a_lost_mail(fault, mails):
 async def test_a_lost_grpc_call(fault, placed):
     with services.run_grpc() as server:
         async with relay(server.port, fault, f"gRPC {PLACE}") as (port, trap, _):
-            with services.connect_grpc(port) as channel:
-                with pytest.raises(grpc.RpcError, match="UNAVAILABLE"):
-                    await asyncio.to_thread(channel.unary_unary(PLACE), b"first")
-                assert (server.placed, trap.state["verified"], trap.state["answer"]) == (placed, True, "OK" * len(placed))
-                assert await asyncio.to_thread(channel.unary_unary(PLACE), b"second", wait_for_ready=True) == b"second"
+            with services.connect_grpc(port) as channel, pytest.raises(grpc.RpcError, match="UNAVAILABLE"):
+                await asyncio.to_thread(channel.unary_unary(PLACE), b"first")
+            assert (server.placed, trap.state["verified"], trap.state["answer"]) == (placed, True, "OK" * len(placed))
+            with services.connect_grpc(port) as channel:  # the first may not have given up its reset connection yet
+                assert await asyncio.to_thread(channel.unary_unary(PLACE), b"second") == b"second"
 
 
 async def test_other_calls_of_the_connection_overtake_a_held_grpc_call():

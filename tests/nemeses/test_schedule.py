@@ -15,6 +15,7 @@ from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.nemeses.schedule.generator import schedule_generator
 from splitbrain.nemeses.schedule.line import Line
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
+from testkit import virtual_time
 from tests.nemeses.schedule_drivers import NODES, driver
 
 S = 1_000_000_000
@@ -197,7 +198,11 @@ def view(primaries=(), seed=1, roles=None):
     return View(NODES, roles or {}, ask, Random(seed), 1.0)
 
 
-async def test_selectors_resolve_to_the_expected_nodes():
+def test_selectors_resolve_to_the_expected_nodes():
+    virtual_time.run(check_selectors)  # `primary` waits for one
+
+
+async def check_selectors():
     sizes = {"one": 1, "minority": 2, "majority": 3, "minority-third": 1, "halves": 2, "all": 5}
     for seed in range(20):
         assert {spec: len(await resolve_selector(spec, view(seed=seed))) for spec in sizes} == sizes

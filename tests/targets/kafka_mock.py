@@ -2,6 +2,9 @@
 
 import contextlib
 import ctypes
+import socket
+import struct
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import confluent_kafka
 
@@ -12,6 +15,7 @@ from splitbrain.targets.kafka.client import KafkaClient
 RUN_ID = "abc123"
 TOPICS = A, B, C = [f"{RUN_ID}-log{number}" for number in range(3)]  # led by the brokers 1, 2 and 3
 DISCONNECT = -195  # instead of an error code
+LONG_REQUEST_HEAD = struct.pack(">ihhih", 1 << 16, 18, 0, 0, -1)  # its length, ApiVersions, the version, the id, and no client
 
 
 class MockCluster:
@@ -21,7 +25,10 @@ class MockCluster:
         library.rd_kafka_mock_cluster_bootstraps.restype = ctypes.c_char_p
         self._owner = ctypes.c_void_p(library.rd_kafka_new(0, None, None, ctypes.c_size_t(0)))
         self._cluster = ctypes.c_void_p(library.rd_kafka_mock_cluster_new(self._owner, 3))
-        self.ports = [int(address.split(b":")[1]) for address in self.call("cluster_bootstraps").split(b",")]
+        addresses = library.rd_kafka_mock_cluster_bootstraps(self._cluster).split(b",")
+        self.ports = [int(address.split(b":")[1]) for address in addresses]
+        self._wakers = [socket.create_connection(("127.0.0.1", port)) for port in self.ports]
+        self._wake(LONG_REQUEST_HEAD)
         nodes = [Node(f"n{index + 1}", index) for index in range(3)]
         self.site = ClientSite(nodes, {"acks": "all"}, lambda node, port: ("127.0.0.1", self.ports[node.index]), RUN_ID)
         self._clients = []
@@ -32,7 +39,17 @@ class MockCluster:
 
     def call(self, name, *arguments):
         encoded = [argument.encode() if isinstance(argument, str) else argument for argument in arguments]
-        return getattr(self._library, f"rd_kafka_mock_{name}")(self._cluster, *encoded)
+        with ThreadPoolExecutor(1) as pool:
+            called = pool.submit(getattr(self._library, f"rd_kafka_mock_{name}"), self._cluster, *encoded)
+            while not wait([called], 0.005).done:
+                self._wake(b"\0")
+        return called.result()
+
+    def _wake(self, data):
+        """The cluster's thread often misses a call, and then sleeps for a second. More of a request that never ends wakes it."""
+        for waker in self._wakers:
+            with contextlib.suppress(OSError):  # that broker is down
+                waker.sendall(data)
 
     def fail_next(self, request_class, *codes):
         self.call("push_request_errors_array", request_class.API_KEY, ctypes.c_size_t(len(codes)), (ctypes.c_int * len(codes))(*codes))
@@ -47,6 +64,8 @@ class MockCluster:
         for client in self._clients:
             await client.close()
         self.call("cluster_destroy")
+        for waker in self._wakers:
+            waker.close()
         self._library.rd_kafka_destroy(self._owner)
 
 
