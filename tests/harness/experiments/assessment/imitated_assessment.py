@@ -16,6 +16,7 @@ from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.verdict import AtEnd
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.assessment import room, stage
+from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.preparation import facts
 from splitbrain.harness.store.results import Results
 from testkit.harness.decisions import add_rulings
@@ -28,6 +29,7 @@ LOSS = {"valid": False, "counts": {"lost-write": 7}, "broken": ["lost-write"], "
 BROKEN = {"valid": False, "counts": {"not-recovered": 1}, "broken": ["not-recovered"]}
 HEALTHY = Survey(roles={"n1": "primary", "n2": "replica", "n3": "replica"})
 COMPLETE_RUN = single_run.complete_run
+LIST_POSSIBLE_SCHEDULES = Setup.list_possible_schedules
 
 
 @pytest.fixture
@@ -74,6 +76,7 @@ def project(tmp_path, monkeypatch):
         return designed if failure.name in project.applicable else designed._replace(inapplicable="it does not apply")
 
     monkeypatch.setattr(Failure, "design", design)
+    monkeypatch.setattr(Setup, "list_possible_schedules", lambda _: [])  # none is played, and checking them takes half of a test's time
     monkeypatch.setattr(facts, "provide_copy", provide_copy)
     monkeypatch.setattr(fault_gate, "list_registered", registry.list_registered)
     monkeypatch.setattr(single_run, "complete_run", complete_run)

@@ -21,6 +21,7 @@ from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.verdict import Reason, join_reasons
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.assessment import playing, stage
+from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.preparation import facts
 from splitbrain.harness.run.supervise import ProcessExit
 from splitbrain.nemeses.schedule.node_selectors import resolve_selector
@@ -34,6 +35,7 @@ from tests.harness.experiments.assessment.imitated_assessment import (
     COMPLETE_RUN,
     COPY,
     HEALTHY,
+    LIST_POSSIBLE_SCHEDULES,
     LOSS,
     ROWS,
     RUNNING,
@@ -79,7 +81,8 @@ def with_cache(project, monkeypatch):
         (["stored.toml"], ["default"]),
     ],
 )
-def test_what_each_command_plays(project, words, played):
+def test_what_each_command_plays(project, monkeypatch, words, played):
+    monkeypatch.setattr(Setup, "list_possible_schedules", LIST_POSSIBLE_SCHEDULES)
     Path("stored.toml").write_text('target = "etcd"\ncompose = "shop"\nnemesis = ["default"]\nround_limit = 300')
     assert main(["run", *words]) == 0
     assert list_played(project) == played
