@@ -12,8 +12,6 @@ import msgspec
 STEPS_KEY = "x-splitbrain-steps"  # in the override, where each `$` is doubled
 STEPS_LABEL = "steps"
 STEPS_PREFIX = "#> "  # of the override's comments that have the steps as a shell script
-REDIS_PASSWORD = "REDISCLI_AUTH"  # valkey-cli reads it too
-REDIS_USER = "REDISCLI_USER"  # only the steps read it
 START_ARGUMENTS = "START_ARGUMENTS"  # a step with this variable gets the arguments of its container, and not a value of the caller's
 CONFIRMATION = "DATA_IS_SAVED"
 SUBCOMMANDS = {"stop": ("stop",), "remove": ("rm", "-f"), "create": ("up", "--no-start", "--no-deps"), "up": ("up", "-d")}

@@ -30,7 +30,7 @@ Mechanism = Literal[
 class Change(msgspec.Struct, frozen=True, omit_defaults=True):
     """How a Compose override makes a fix.
 
-    program   what it configures: "redis", "postgres", "patroni", "mysql" (also for MariaDB), "nats", "kafka", "pg_basebackup" or "volume"
+    program   what it configures: the `program` of a target's `FixWriter`, or "volume"
     settings  each as NAME=VALUE; for "volume", each is a mount point
     caution   what needs care when it is applied to existing data, in one sentence without a period
     obstacle  why no override can make it safely, as a clause
@@ -51,7 +51,7 @@ class Risk(msgspec.Struct, frozen=True, omit_defaults=True):
     action      what to change, likewise
     options     the target's options that make this change, each as NAME=VALUE
     cost        what the change costs, such as latency or availability, as a clause without a period
-    change      for built-in targets: how a Compose override makes the change
+    change      how a Compose override makes the change, if a `FixWriter` can
     """
 
     mechanisms: tuple[Mechanism, ...]

@@ -10,9 +10,10 @@ import importlib
 import importlib.util
 import os
 import sys
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from functools import cache
+from importlib.machinery import PathFinder
 from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
 from typing import Any
@@ -121,6 +122,31 @@ def collect_declarations(kind: str, constant: str) -> dict[str, Any]:
 
 
 @cache
+def collect_from_targets(module: str, constant: str) -> tuple[Any, ...]:
+    """Return the items of `constant` in the module of this name, from each registered target whose package has one.
+
+    No other target is imported. Raise UsageError if such a module cannot be loaded, since what it declares may protect the user's data.
+    """
+    declaring = {_find_beside(entry_point.module, module): entry_point for _, entry_point in sorted(_get_entry_points("targets").items())}
+    declaring.pop("", None)
+    items: list[Any] = []
+    for name, entry_point in declaring.items():
+        with _blame_package(entry_point):
+            items += getattr(importlib.import_module(name), constant)
+    return tuple(items)
+
+
+def _find_beside(entry_module: str, module: str) -> str:
+    """Return the full name of a module in the package of an entry point, or "". This does not import a built-in target."""
+    with suppress(Exception):  # `find` reports a package that cannot be imported
+        entry = importlib.util.find_spec(entry_module)
+        package = importlib.util.find_spec(entry.parent) if entry and entry.parent else None
+        if package and PathFinder.find_spec(f"{package.name}.{module}", package.submodule_search_locations):
+            return f"{package.name}.{module}"
+    return ""
+
+
+@cache
 def _import_module_of(value: str) -> Any:
     return importlib.import_module(value.partition(":")[0].strip())
 
@@ -156,8 +182,14 @@ def find(kind: str, name: str, accept: Callable[[Any], bool] | None = None) -> A
 
 
 def _load_entry_point(entry_point: EntryPoint) -> Any:
-    try:
+    with _blame_package(entry_point):
         return entry_point.load()
+
+
+@contextmanager
+def _blame_package(entry_point: EntryPoint) -> Iterator[None]:
+    try:
+        yield
     except Exception as error:  # third-party code may fail in any way
         package = entry_point.dist.name if entry_point.dist else entry_point.module
         message = f"{entry_point.name} of the package {package} cannot be loaded: {type(error).__name__}: {error}"

@@ -10,8 +10,8 @@ import re
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 
-from splitbrain.harness.clusters.attached.facts import find_kafka_config
 from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.targets.kafka.server_programs import find_kafka_config
 
 Properties = Mapping[str, str]
 COMMENT = re.compile(r"^[ \t]*[#!].*", re.MULTILINE)

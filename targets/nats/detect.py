@@ -10,14 +10,13 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from splitbrain.harness.clusters.attached.facts import find_main_config
-from splitbrain.harness.clusters.attached.nats_config import Block, read_nats_config
 from splitbrain.harness.core.protocols.containers import Container, Instance, LoginRank, OfferedLogin, find_option_value
 from splitbrain.targets.database import first_env
 from splitbrain.targets.logins import offer_logins
+from splitbrain.targets.nats.config import Block, find_nats_config, read_nats_config
+from splitbrain.targets.nats.server_programs import PROGRAM
 from splitbrain.targets.nats.topology import PORT
 
-PROGRAM = "nats-server"
 MONITOR_PORT = 8222
 SEVERAL_ACCOUNTS = "several-accounts"  # a key of `Instance.settings`, if more than one account may have streams
 COMMENT = re.compile(r"(?:^|\s)(?:#|//).*")
@@ -48,7 +47,7 @@ def detect_nats(container: Container) -> Instance | None:
 
 def _may_have_several_accounts(container: Container, argv: tuple[str, ...]) -> bool:
     """Return False if the whole configuration was read, and gives JetStream to at most one account."""
-    _, path = find_main_config([argv])
+    path = find_nats_config(argv)
     if not path:
         return False
     asked: list[str] = []
@@ -64,7 +63,7 @@ def _may_have_several_accounts(container: Container, argv: tuple[str, ...]) -> b
 
 
 def _list_logins(container: Container, argv: tuple[str, ...], words: Sequence[str]) -> list[OfferedLogin]:
-    _, path = find_main_config([argv])
+    path = find_nats_config(argv)
     config = _lower_keys(read_nats_config(path, container.env, container.files.get))
     given = {
         "user": find_option_value(words, "--user", "-user") or first_env(container.env, USER_VARS),
@@ -109,7 +108,7 @@ def _omit_hash(secret: str) -> str:
 
 def _read_syncing(container: Container, argv: tuple[str, ...]) -> bool | None:
     """Return whether sync_interval is always, or None if a file that was not read or a variable may decide that."""
-    _, path = find_main_config([argv])
+    path = find_nats_config(argv)
     if not path:  # there is no flag for it
         return False
     text = next((text for name, text in container.files.items() if name.endswith(path)), None)

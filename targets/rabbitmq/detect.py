@@ -10,10 +10,10 @@ import json
 from collections.abc import Mapping
 
 from splitbrain.harness.clusters.attached.facts import is_bitnami
-from splitbrain.harness.clusters.attached.rabbitmq_config import is_rabbitmq_node, read_rabbitmq_config
 from splitbrain.harness.core.protocols.containers import Container, Instance, LoginRank, OfferedLogin
 from splitbrain.targets.database import first_env
 from splitbrain.targets.logins import list_loose_passwords, offer_logins
+from splitbrain.targets.rabbitmq.config import is_rabbitmq_node, read_rabbitmq_config
 from splitbrain.targets.rabbitmq.topology import MANAGEMENT_PORT, PORT
 
 DEFAULT_USER = "guest"

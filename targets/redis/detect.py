@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from splitbrain.harness.clusters.attached.redis_config import PROGRAMS, TITLE_ADDRESS, Directive, list_redis_words, read_redis_config
 from splitbrain.harness.core.protocols.containers import Container, Instance, LoginRank, OfferedLogin, find_option_value
 from splitbrain.targets.database import first_env
 from splitbrain.targets.logins import list_loose_passwords, offer_logins
+from splitbrain.targets.redis.config import PROGRAMS, TITLE_ADDRESS, Directive, list_redis_words, read_redis_config
 
 PASSWORD_VARS = ("REDIS_PASSWORD", "VALKEY_PASSWORD", "REDIS_MASTER_PASSWORD", "VALKEY_PRIMARY_PASSWORD", "REDISCLI_AUTH")
 USER_VARS = ("REDIS_USERNAME", "VALKEY_USERNAME")  # not REDIS_USER: images use that for their Unix account

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 import splitbrain as sb
-from splitbrain.harness.check.remedies.repairs import REPAIRS
+from splitbrain.harness.check.remedies.repairs import list_repairs
 from splitbrain.harness.run.watchers.absent_node import AbsentNode
 from splitbrain.targets.redis import topology
 from splitbrain.targets.redis.former_addresses import LOST_PEERS, has_lost_peers
@@ -53,4 +53,4 @@ def test_no_wait_cures_that_and_the_fix_is_known():
     node.note(LOST_PEERS, [])
     error = node.find_repeated_error()
     assert error.is_lasting
-    assert ["ipv4_address" in repair.action for repair in REPAIRS if repair.line.search(error.line)] == [True]
+    assert ["ipv4_address" in repair.action for repair in list_repairs() if repair.line.search(error.line)] == [True]

@@ -15,13 +15,14 @@ import msgspec
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES, Evidence, is_last_before_total_power_cut
 from splitbrain.harness.check.losses.write_fates import Write, find_fates, take_sample
-from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES, TORN_FILE, select_repairs
+from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES, select_repairs
 from splitbrain.harness.check.remedies.retention import select_retention_fixes
 from splitbrain.harness.check.remedies.shared_data import list_shared_data_risks
 from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
 from splitbrain.harness.core.fixes import RISKS_EVENT, Fix, FoundRisk, Mechanism, RecordedRisks
 from splitbrain.harness.core.op import OK, Op
+from splitbrain.harness.core.protocols.repairs import TORN_FILE
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.results import Results
 

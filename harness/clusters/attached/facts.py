@@ -10,24 +10,14 @@ from itertools import pairwise
 
 import msgspec
 
-from splitbrain.harness.clusters.attached import redis_config
-from splitbrain.harness.clusters.attached.nats_config import read_nats_config
-from splitbrain.harness.clusters.attached.rabbitmq_config import is_rabbitmq_node, read_rabbitmq_config
-from splitbrain.harness.core.protocols.containers import Container, find_option_value
+from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.protocols.server_programs import list_server_programs
 from splitbrain.harness.core.secret_search import MAX_FILE_BYTES, SECRETS_FOLDER, Settings
 from splitbrain.harness.core.util.shell_words import SHELL_SCRIPT_FLAG, find_file_assignments, list_read_files
 
 FILE_SUFFIX, MAX_SECRET_BYTES = "_FILE", 1000  # a larger file is not a user name or password
-PATH_OR_PASSWORD_VAR = "MYSQL_ROOT_PASSWORD"  # Oracle's image reads the file of that name, if there is one
 COMMENT_LINE = re.compile(r"^[ \t]*#.*\n?", re.MULTILINE)
-
-
 CONFIG_ARGUMENT, MAX_CONFIG_BYTES = re.compile(r"(?:-[\w.-]+=)?(/.+\.(?:json|hcl))"), 1 << 16
-YAML_ARGUMENT = re.compile(r"[^\s-]\S*\.ya?ml")
-DEFAULT_CONFIGS = {"repmgrd": "/etc/repmgr.conf", "mongod": ""}  # programs whose file may have any name -> the one without -f
-KAFKA_CLASSES = ("kafka.Kafka", "io.confluent.support.metrics.SupportedKafka")
-JAAS_OPTION = "-Djava.security.auth.login.config"
-
 
 ReadFile = Callable[[str, int], str | None]  # (path in a container, size limit) -> its text; None if it is missing, larger or not text
 
@@ -64,9 +54,9 @@ def _add_secrets(container: Container, read: ReadFile, working_folder: str) -> C
     """Return the facts with its `secrets`, and with the variables to which its command assigns one."""
     script = "\n".join(word for flag, word in pairwise(container.command) if SHELL_SCRIPT_FLAG.fullmatch(flag))
     mounted = [path for path in container.volumes if posixpath.dirname(path) == SECRETS_FOLDER]
-    given = container.env.get(PATH_OR_PASSWORD_VAR, "")
-    if any(f"{given}/".startswith(f"{mount}/") for mount in container.volumes):  # a password must not be sent as a path
-        mounted.append(given)
+    for given in (container.env.get(name, "") for program in list_server_programs() for name in program.secret_variables):
+        if any(f"{given}/".startswith(f"{mount}/") for mount in container.volumes):  # a password must not be sent as a path
+            mounted.append(given)
     secrets = {}
     for path in filter(None, (*mounted, *list_read_files(script, container.env))):
         if (text := read(posixpath.join(working_folder, path), MAX_SECRET_BYTES)) is not None:
@@ -76,7 +66,7 @@ def _add_secrets(container: Container, read: ReadFile, working_folder: str) -> C
 
 
 def _read_login_files(container: Container, read: ReadFile, working_folder: str) -> dict[str, str]:
-    """Return the files that define the accounts of Redis, NATS or RabbitMQ, each under the path by which it is named.
+    """Return the files that define the accounts of its servers, each under the path by which it is named.
 
     One file may name another, so the configuration is parsed here already, and whatever that asks for is kept.
     """
@@ -88,55 +78,17 @@ def _read_login_files(container: Container, read: ReadFile, working_folder: str)
         return files.get(path)
 
     for argv in filter(None, container.processes):
-        program, path = find_main_config([argv])
-        if posixpath.basename(argv[0]) in redis_config.PROGRAMS:
-            redis_config.read_redis_config(redis_config.list_redis_words(container, argv), fetch, is_sentinel=False)
-        elif program == "nats" and path:
-            read_nats_config(path, container.env, fetch)
-        elif is_rabbitmq_node(argv):
-            read_rabbitmq_config(container, fetch)
+        for program in list_server_programs():
+            program.read_login_files(container, argv, fetch)
     return files
-
-
-def find_kafka_config(argv: Sequence[str]) -> str:
-    """Return the path of a Kafka server's properties file, or "" if this is another program."""
-    program = posixpath.basename(argv[0]) if argv else ""
-    if program in KAFKA_CLASSES:  # the native image
-        return find_option_value(argv, "--config")
-    return find_option_value(argv, *KAFKA_CLASSES) if program == "java" else ""
-
-
-def find_main_config(processes: Sequence[Sequence[str]]) -> tuple[str, str]:
-    """Return "kafka", "nats" or "patroni", and the path of the configuration in its arguments; two empty strings if there is none."""
-    for argv in filter(None, processes):
-        names = [posixpath.basename(word) for word in argv]
-        if path := find_kafka_config(argv):
-            return "kafka", path
-        if names[0] == "nats-server":
-            return "nats", find_option_value(argv, "-c", "--c", "-config", "--config")
-        if names[0].startswith(("python", "patroni")) and names[-2:-1] in (["patroni"], ["patroni.py"]):
-            return "patroni", argv[-1]
-    return "", ""
 
 
 def _read_config_files(read: ReadFile, processes: Sequence[tuple[str, ...]], working_folder: str) -> dict[str, str]:
     """Return path -> content of the configuration files that the processes' arguments name, as `-config=/etc/s3.json` does."""
     paths = {match[1] for argv in processes for word in argv if (match := CONFIG_ARGUMENT.fullmatch(word))}
     for argv in filter(None, processes):
-        program = argv[0].rpartition("/")[2]
-        if program in DEFAULT_CONFIGS:
-            path = find_option_value(argv, "-f", "--config", "--config-file") or DEFAULT_CONFIGS[program]
-            if path.startswith("/"):
-                paths.add(path)
-        if properties := find_kafka_config(argv):
-            paths.update(posixpath.join(working_folder, path) for path in (properties, find_option_value(argv, JAAS_OPTION)) if path)
-        if any("patroni" in word for word in argv):  # it may be started as a script; its login and its store are in that file
-            paths.update(posixpath.join(working_folder, word) for word in argv if YAML_ARGUMENT.fullmatch(word))
-    program, path = find_main_config(processes)
-    if program == "nats" and path:
-        paths.add(posixpath.join(working_folder, path))
-    elif program == "patroni" and not YAML_ARGUMENT.fullmatch(path):  # it also takes a folder
-        paths.add(posixpath.join(working_folder, path, "patroni.yml"))
+        for program in list_server_programs():
+            paths.update(posixpath.join(working_folder, path) for path in program.list_config_files(argv))
     return {path: text for path in sorted(paths) if (text := read(path, MAX_CONFIG_BYTES))}
 
 

@@ -4,64 +4,55 @@ from __future__ import annotations
 
 import contextlib
 import posixpath
-import re
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Any
 
 import msgspec
-import yaml
 from docker.errors import APIError, NotFound
 
-from splitbrain.harness.clusters.attached.facts import MAX_CONFIG_BYTES, find_main_config
+from splitbrain.harness.clusters.attached.facts import MAX_CONFIG_BYTES
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import list_processes, read_small_file
 from splitbrain.harness.clusters.docker.storage import list_declared_mounts
 from splitbrain.harness.core.protocols.containers import parse_start_time
+from splitbrain.harness.core.protocols.launches import ServiceLaunch
+from splitbrain.harness.core.protocols.server_programs import ServerProgram, list_server_programs
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.written_secrets import has_written_secret
 
 LAUNCHES_EVENT = "launches"
-REDIS_TITLE = re.compile(r"(?:\S*/)?((?:redis|valkey)-server) \S*:(\d+)(?: \[cluster\])?\s*")
-REDIS_CALL = re.compile(r"(?:\S*/)?((?:redis|valkey)-server)(?!\S)(?!.*sentinel)")  # with `set-proc-title no`, or only a Unix socket
-NATS_SERVER = "nats-server"
-UNREADABLE = "is not a readable YAML file"
-BITNAMI_KAFKA_FILE = "/bitnami/kafka/config/server.properties"  # with it, that image ignores its variables
 
 
-class ServiceLaunch(msgspec.Struct, omit_defaults=True):
-    """How a container was started.
+@dataclass
+class _RunningContainer:
+    """Implements `RunningContainer` with Docker."""
 
-    entrypoint, command  those of its image; None for one with a secret
-    variables        the names of those that have a value
-    config_path      the configuration that Kafka, Patroni or NATS was started with
-    config_text      Patroni's, without comments, if a changed copy may be mounted over it
-    config_obstacle  otherwise why not, as a predicate; for Kafka, why variables do not change it
-    program          the one that has `config_path`
-    mounts           mount point -> whether it is in memory
-    image_volumes    the VOLUMEs of its image
-    unlisted_volumes  those that Compose 1 does not hand on: it reads them from a record that only the classic builder fills
-    server, port     the program of a Redis, Valkey or NATS, and the port of the first two, if its process shows them
-    has_shell        whether it has /bin/sh
-    has_tools        for Kafka: false for the native build, which comes without its command-line tools
-    """
+    engine: Engine
+    inspection: Mapping[str, Any]
+    processes: Sequence[str]
 
-    service: str
-    image: str = ""
-    entrypoint: list[str] | None = []
-    command: list[str] | None = []
-    variables: list[str] = []
-    config_path: str = ""
-    config_text: str = ""
-    config_obstacle: str = ""
-    program: str = ""
-    mounts: dict[str, bool] = {}
-    image_volumes: list[str] = []
-    unlisted_volumes: list[str] = []
-    server: str = ""
-    port: int = 0
-    has_shell: bool = True
-    has_tools: bool = True
+    def has_file(self, path: str) -> bool:
+        try:
+            self._stat(path)
+        except NotFound:
+            return False
+        return True
+
+    def read_file(self, path: str) -> str | None:
+        return read_small_file(self.engine, self.inspection["Id"], path, MAX_CONFIG_BYTES)
+
+    def may_have_written(self, path: str) -> bool:
+        mounts = self.inspection.get("Mounts") or ()
+        if any(not mount["RW"] and PurePosixPath(path).is_relative_to(mount["Destination"]) for mount in mounts):
+            return False
+        return parse_start_time(self._stat(path)["mtime"]) > parse_start_time(self.inspection["Created"])
+
+    def _stat(self, path: str) -> Mapping[str, Any]:
+        stream, stat = self.engine.api.get_archive(self.inspection["Id"], path)
+        b"".join(stream)  # frees the connection
+        return dict(stat)
 
 
 def describe_launches(engine: Engine, nodes: Sequence[Node]) -> dict[str, Any]:
@@ -86,61 +77,26 @@ def _inspect(engine: Engine, node: Node) -> ServiceLaunch:
     launch.image_volumes = sorted(map(posixpath.normpath, image.get("Volumes") or ()))
     listed = map(posixpath.normpath, (inspected_image.get("ContainerConfig") or {}).get("Volumes") or ())
     launch.unlisted_volumes = sorted(set(launch.image_volumes).difference(listed))
-    processes = list_processes(engine, container)
-    if title := next(filter(None, map(REDIS_TITLE.fullmatch, processes)), None):
-        launch.server, launch.port = title[1], int(title[2])
-    elif untitled := next(filter(None, map(REDIS_CALL.match, processes)), None):
-        launch.server = untitled[1]
-    program, path = find_main_config([line.split() for line in processes])
-    if program == "nats":
-        launch.server = NATS_SERVER
-    launch.has_shell = _has_file(engine, container, "/bin/sh")
-    if program == "kafka" and path.startswith("/opt/kafka/"):
-        launch.has_tools = _has_file(engine, container, "/opt/kafka/bin/kafka-configs.sh")
-    if path:
-        launch.program = program
+    running = _RunningContainer(engine, container, list_processes(engine, container))
+    launch.has_shell = running.has_file("/bin/sh")
+    main, path = _find_main_config(running.processes)
+    if main and path:
+        launch.program = main.name
         launch.config_path = posixpath.normpath(posixpath.join(config.get("WorkingDir") or "/", path))
-    if path and program == "patroni":
-        launch.config_text, launch.config_obstacle = _read_yaml(engine, container, launch.config_path)
-    if program == "kafka" and read_small_file(engine, container["Id"], BITNAMI_KAFKA_FILE, MAX_CONFIG_BYTES):
-        launch.config_obstacle = "is copied from a mounted file"
+    for program in sorted(list_server_programs(), key=lambda program: program is main):  # the main one has the last word
+        program.complete_launch(launch, running)
     return launch
 
 
-def _has_file(engine: Engine, container: Mapping[str, Any], path: str) -> bool:
-    try:
-        stream, _ = engine.api.get_archive(container["Id"], path)
-    except NotFound:
-        return False
-    b"".join(stream)  # frees the connection
-    return True
+def _find_main_config(processes: Sequence[str]) -> tuple[ServerProgram | None, str]:
+    """Return the program of the first process that can have a main configuration, and the path of that."""
+    for argv in filter(None, map(str.split, processes)):
+        for program in list_server_programs():
+            if (path := program.find_config(argv)) is not None:
+                return program, path
+    return None, ""
 
 
 def _keep_public(words: list[str] | None) -> list[str] | None:
     words = words or []
     return None if has_written_secret(" ".join(words)) else words
-
-
-def _read_yaml(engine: Engine, container: Mapping[str, Any], path: str) -> tuple[str, str]:
-    """Return the text of a file that may be copied, or else the obstacle."""
-    try:
-        config = yaml.safe_load(read_small_file(engine, container["Id"], path, MAX_CONFIG_BYTES) or "")
-    except (yaml.YAMLError, ValueError, RecursionError):
-        config = None
-    if not isinstance(config, dict):
-        return "", UNREADABLE
-    if _is_generated(engine, container, path):
-        return "", "was written after the container was created"
-    text = yaml.safe_dump(config, sort_keys=False)
-    if has_written_secret(text):
-        return "", "has a password"
-    return text, ""
-
-
-def _is_generated(engine: Engine, container: Mapping[str, Any], path: str) -> bool:
-    """Return whether the container may have written this file. A mount over it would then break its start."""
-    if any(not mount["RW"] and PurePosixPath(path).is_relative_to(mount["Destination"]) for mount in container.get("Mounts") or ()):
-        return False
-    stream, stat = engine.api.get_archive(container["Id"], path)
-    b"".join(stream)  # frees the connection
-    return parse_start_time(stat["mtime"]) > parse_start_time(container["Created"])

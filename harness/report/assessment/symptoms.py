@@ -14,10 +14,11 @@ from msgspec.structs import replace
 from splitbrain.harness.check.assessed_row import CRASH, NOT_RECOVERED, TWO_PRIMARIES, has_lost_first_writes
 from splitbrain.harness.check.explanations.row_anomalies import DEPOSED_READS, REJOIN
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES
-from splitbrain.harness.check.remedies import addresses, repairs, restart_policies, retention, volumes
+from splitbrain.harness.check.remedies import addresses, restart_policies, retention, volumes
 from splitbrain.harness.check.restarts import applied_change
 from splitbrain.harness.core.fault_costs import LOSS_NOT_ACCEPTED
 from splitbrain.harness.core.fixes import Fix
+from splitbrain.harness.core.protocols import repairs
 from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, STEP_FAILED
 from splitbrain.harness.core.protocols.failover_managers import NO_COORDINATOR, NO_FAILOVER
 from splitbrain.harness.core.restarts import STAYS_DOWN
@@ -57,7 +58,7 @@ HARM_BY_TYPE = {
     STAYS_DOWN: Harm.LEFT_DOWN,
     **dict.fromkeys((NO_FAILOVER, "latency-too-high", *OUTAGE_TYPES), Harm.OUTAGE),
 }
-REPAIR_MECHANISMS = (repairs.RESTART, repairs.TORN_FILE, repairs.FULL_DISK, retention.RECYCLED_LOG, addresses.MECHANISM, REJOIN)
+REPAIR_MECHANISMS = (*repairs.MECHANISMS, retention.RECYCLED_LOG, addresses.MECHANISM, REJOIN)
 HARM_BY_MECHANISM: dict[str, Harm] = {
     **dict.fromkeys((*LOSS_RULES, volumes.MECHANISM), Harm.LOSS),
     **dict.fromkeys(READ_RULES, Harm.WRONG_ANSWERS),

@@ -16,30 +16,25 @@ import yaml
 from splitbrain.harness.check.remedies.shared_data import explain_unsafe_change
 from splitbrain.harness.clusters.docker.copies.blueprint import escape_dollars
 from splitbrain.harness.clusters.docker.copies.dependents import list_recreated
-from splitbrain.harness.clusters.docker.launches import ServiceLaunch
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.fix_steps import STEPS_KEY, STEPS_PREFIX, Step, format_steps, format_steps_call, format_unlock
 from splitbrain.harness.core.fixes import Change
 from splitbrain.harness.core.masking import MASK
+from splitbrain.harness.core.protocols.launches import ServiceLaunch
 from splitbrain.harness.core.restarts import RESTART_PROGRAM
-from splitbrain.harness.run.overrides.base_backup import guard_base_backup
 from splitbrain.harness.run.overrides.comparison import compare_projects
 from splitbrain.harness.run.overrides.definitions import ComposeFiles
 from splitbrain.harness.run.overrides.documents import read_documents
 from splitbrain.harness.run.overrides.erasure import Replaced, Storage, check_host_names, count_containers
 from splitbrain.harness.run.overrides.errors import Unwritable
-from splitbrain.harness.run.overrides.flags import set_by_flags
-from splitbrain.harness.run.overrides.kafka import set_in_kafka
 from splitbrain.harness.run.overrides.lock import Lock
-from splitbrain.harness.run.overrides.nats import set_in_jetstream
-from splitbrain.harness.run.overrides.patroni import set_in_patroni
 from splitbrain.harness.run.overrides.project import Project
-from splitbrain.harness.run.overrides.redis import APPEND_ONLY, adopt_snapshot
 from splitbrain.harness.run.overrides.replacement import check_scale
 from splitbrain.harness.run.overrides.restart_policy import set_restart_policy
 from splitbrain.harness.run.overrides.services import Service, make_digest, name_config, read_service
 from splitbrain.harness.run.overrides.steps import Applied, list_steps
 from splitbrain.harness.run.overrides.volumes import mount_volumes
+from splitbrain.harness.run.overrides.writers import find_writer
 
 OVERRIDE_FILE = "fix.yaml"
 HEADER = "A Compose override: name it after the project's own files."
@@ -91,8 +86,8 @@ def make_draft(folder: Path, project: Project, storage: Storage, fixes: Sequence
     recreated = list_recreated(project.compose, project.model["services"], services)
     if why := explain_unsafe_change(storage.subjects, recreated, [setting for fix in fixes for setting in fix.change.settings]):
         raise Unwritable(why)
-    append_only = {edit.service for fix in fixes for edit in fix.edits if APPEND_ONLY in edit.change.settings}
-    replaced = [_describe_replaced(project, storage, name, services.get(name), name in append_only) for name in recreated]
+    storing = {edit.service for fix in fixes for edit in fix.edits if _starts_storing(edit.change.program, edit.change.settings)}
+    replaced = [_describe_replaced(project, storage, name, services.get(name), name in storing) for name in recreated]
     check_host_names(storage, replaced)
     changes = [Applied(fix.change, [services[edit.service] for edit in fix.edits]) for fix in fixes]
     lock = Lock(make_digest(str(folder.resolve())), project.name or project.default_name)
@@ -123,11 +118,15 @@ def make_draft(folder: Path, project: Project, storage: Storage, fixes: Sequence
     return Draft(text, cautions, steps, steps_command)
 
 
-def _describe_replaced(project: Project, storage: Storage, name: str, edited: Service | None, gets_append_only_file: bool) -> Replaced:
+def _starts_storing(program: str, settings: Sequence[str]) -> bool:
+    return find_writer(program).storing_setting in settings
+
+
+def _describe_replaced(project: Project, storage: Storage, name: str, edited: Service | None, starts_storing: bool) -> Replaced:
     new_volumes = list(map(posixpath.normpath, edited.volumes)) if edited else []
     settings, containers = project.model["services"].get(name, {}), count_containers(project.model, storage, name)
     new_files = list(edited.configs) if edited else []
-    return Replaced(name, settings, containers, new_volumes, gets_append_only_file, new_files, project.compose.is_legacy)
+    return Replaced(name, settings, containers, new_volumes, starts_storing, new_files, project.compose.is_legacy)
 
 
 @contextlib.contextmanager
@@ -158,26 +157,19 @@ def _edit_services(project: Project, storage: Storage, edits: Sequence[Edit]) ->
             project.enable(name, service.written.get("profiles") or ())
             for program, assignments in settings.items():
                 _configure(service, program, list(dict.fromkeys(assignments)), taken_volumes)
-            if APPEND_ONLY in settings.get("redis", ()):
-                adopt_snapshot(service, min(storage.list_folders(name), key=len, default=".").removesuffix("/appendonlydir"))
+            for program, assignments in settings.items():
+                if _starts_storing(program, assignments):
+                    find_writer(program).adopt_data(service, storage.list_folders(name))
     return services
 
 
 def _configure(service: Service, program: str, settings: Sequence[str], taken_volumes: Collection[str]) -> None:
-    if program == "patroni":
-        set_in_patroni(service, settings)
-    elif program == RESTART_PROGRAM:
+    if program == RESTART_PROGRAM:
         set_restart_policy(service, settings[-1])
-    elif program == "kafka":
-        set_in_kafka(service, settings)
-    elif program == "nats":
-        set_in_jetstream(service, settings)
-    elif program == "pg_basebackup":
-        guard_base_backup(service)
     elif program == "volume":
         mount_volumes(service, settings, taken_volumes)
     else:
-        set_by_flags(service, program, settings)
+        find_writer(program).write(service, settings)
 
 
 def _format_document(project: Project, services: Mapping[str, Service]) -> str:

@@ -14,14 +14,15 @@ from splitbrain.harness.clusters.attached.data_folders import SHARED_FOLDER, is_
 from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.disks_folders import get_target, list_tmpfs_points
 from splitbrain.harness.clusters.docker.copies.networks import count_replicas
-from splitbrain.harness.clusters.docker.launches import LAUNCHES_EVENT, NATS_SERVER, ServiceLaunch
+from splitbrain.harness.clusters.docker.launches import LAUNCHES_EVENT
+from splitbrain.harness.core.protocols.launches import ServiceLaunch
 from splitbrain.harness.run.overrides.errors import Unwritable
+from splitbrain.harness.run.overrides.writers import FixWriter, list_writers
 
 Events = Mapping[str, Mapping[str, Any]]  # the last one of each name
 IN_LAYER = "{folder} is in no volume"
 IN_TMPFS = "{folder} is in a tmpfs"
 IN_MEMORY = "the data is only in memory"
-MEMORY_STREAMS = "streams may be only in memory"
 NEW_VOLUME = "the new volume at {folder} starts empty"
 DETACHED = "the anonymous volume at {folder} is not handed on"
 HOST_NAMED_DATA = (
@@ -37,7 +38,7 @@ class Replaced(NamedTuple):
     settings: Model
     containers: int
     new_volumes: Collection[str] = ()
-    gets_append_only_file: bool = False
+    starts_storing: bool = False
     new_files: Collection[str] = ()
     has_compose_1: bool = False
 
@@ -84,11 +85,10 @@ class Storage:
     def list_losses(self, service: Replaced) -> Iterator[Loss]:
         """Yield what a service loses."""
         name, new_volumes = service.name, service.new_volumes
-        if name in self._in_memory and not service.gets_append_only_file:
+        if name in self._in_memory and not service.starts_storing:
             yield Loss(name, IN_MEMORY)
             return
-        if name in self.launches and self.launches[name].server == NATS_SERVER:  # each stream's client chooses its storage
-            yield Loss(name, MEMORY_STREAMS)
+        yield from (Loss(name, writer.memory_loss) for writer in list_writers() if writer.memory_loss and self.has_server(name, writer))
         added, mounts, folders = self._added.get(name, {}), self._list_mounts(service), self.list_folders(name)
 
         def plan_copy(cause: str, outermost: str, folder: str) -> Loss:
@@ -111,6 +111,10 @@ class Storage:
                 yield Loss(name, IN_TMPFS.format(folder=folder))
             elif point not in mounts:
                 yield plan_copy(IN_LAYER.format(folder=folder), point or _find_outermost(folder), folder)
+
+    def has_server(self, service: str, writer: FixWriter) -> bool:
+        """Return whether a service was seen to run one of a writer's servers."""
+        return service in self.launches and self.launches[service].server in writer.servers
 
     def may_have_other_files(self, service: Replaced) -> bool:
         """Return whether a service may keep data outside volumes in folders that no run has seen, as an application its uploads."""

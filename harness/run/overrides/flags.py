@@ -3,49 +3,67 @@
 from __future__ import annotations
 
 import posixpath
-import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
+from splitbrain.harness.core.protocols.server_programs import name_bitnami_product
 from splitbrain.harness.run.overrides import scripts
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.services import Command, Insertion, Service
 
-PROGRAMS = {
-    "redis": ("redis-server", "valkey-server", "redis-stack-server"),
-    "postgres": ("postgres", "postmaster"),
-    "mysql": ("mysqld", "mariadbd", "mysqld_safe", "mariadbd-safe"),
-    "nats": ("nats-server",),
-}
-FLAG_FORMATS = {"redis": "--{} {}", "postgres": "-c {}={}", "mysql": "--{}={}"}
-STARTS_NO_SERVER = frozenset({"--sentinel", "--version", "--help", "--initialize", "--initialize-insecure", "--single"})
-BITNAMI_SCRIPT = re.compile(r"/opt/bitnami/scripts/(redis|valkey|postgresql|mysql|mariadb)(?:-cluster|-galera)?/run\.sh")
-BITNAMI_REPMGR = "/opt/bitnami/scripts/postgresql-repmgr/run.sh"
-LAST_FLAGS = "VALKEY_EXTRA_FLAGS"  # the entry script of Valkey's image puts these after the command
+STARTS_NO_SERVER = ("--version", "--help")
+BITNAMI_SCRIPT = "/opt/bitnami/scripts/{}/run.sh"
 PASS_ARGUMENTS = 'exec "$$@"'
 
 
-def set_by_flags(service: Service, server: str, settings: Sequence[str]) -> None:
+class Flags(NamedTuple):
+    """How a server takes settings on its command line.
+
+    programs         the names of its executable
+    form             of one flag, with `{}` for the setting's name and for its value
+    other_modes      the flags with which it starts no server, besides --version and --help
+    bitnami_apps     Bitnami's images whose start script takes flags from a variable
+    bitnami_takes_arguments  the arguments of that script override the variable
+    image_variables  a part of an image's name -> the variable from which its start script takes flags
+    last_variable    one whose flags an entry script puts after the command
+    closed_scripts   a start script that takes no flags -> what it does and what the user must do, as a predicate
+    may_lack_shell   its usual image has no shell
+    """
+
+    programs: Sequence[str]
+    form: str = "--{}={}"
+    other_modes: Sequence[str] = ()
+    bitnami_apps: Sequence[str] = ()
+    bitnami_takes_arguments: bool = True
+    image_variables: Mapping[str, str] = {}
+    last_variable: str = ""
+    closed_scripts: Mapping[str, str] = {}
+    may_lack_shell: bool = False
+
+
+def set_by_flags(service: Service, server: Flags, settings: Sequence[str]) -> None:
     """Give the server these settings, each as NAME=VALUE."""
-    flags = " ".join(FLAG_FORMATS[server].format(*setting.split("=", 1)) for setting in settings)
+    flags = " ".join(server.form.format(*setting.split("=", 1)) for setting in settings)
     is_in_command = " ".join(scripts.list_words(service)).endswith(flags)
-    is_overridden = server == "redis" and _has_later_flag(service, settings)
+    is_overridden = _has_later_flag(service, server, settings)
     if is_in_command and not is_overridden:
         raise Unwritable(f"the command of {service.name} already has {flags}, so a script or a later change overrides it")
     if not is_in_command:
         add_flags(service, server, flags)
-    if is_overridden and LAST_FLAGS not in service.changed.get("environment", {}):
-        _extend_variable(service, LAST_FLAGS, flags)
+    if is_overridden and server.last_variable not in service.changed.get("environment", {}):
+        _extend_variable(service, server.last_variable, flags)
 
 
-def _has_later_flag(service: Service, settings: Sequence[str]) -> bool:
-    """Return whether Valkey's variable may set one of these settings. The value of one that comes from the image is unknown."""
-    if LAST_FLAGS not in service.launch.variables and not service.written["environment"].get(LAST_FLAGS):
+def _has_later_flag(service: Service, server: Flags, settings: Sequence[str]) -> bool:
+    """Return whether `last_variable` may set one of these settings. The value of one that comes from the image is unknown."""
+    variable = server.last_variable
+    if not variable or (variable not in service.launch.variables and not service.written["environment"].get(variable)):
         return False
-    words = service.resolve_variable(LAST_FLAGS).lower().split()
+    words = service.resolve_variable(variable).lower().split()
     return not words or any(f"--{setting.partition('=')[0]}" in words for setting in settings)
 
 
-def add_flags(service: Service, server: str, flags: str) -> None:
+def add_flags(service: Service, server: Flags, flags: str) -> None:
     """Add flags that need no quoting, wherever the service starts its server."""
     script = scripts.find_script(service)
     words = scripts.list_words(service)
@@ -53,10 +71,10 @@ def add_flags(service: Service, server: str, flags: str) -> None:
         scripts.insert_into_script(service, script, dict.fromkeys(ends, f" {flags}"))
     elif script is None and _passes_on_flags(service, server):
         _extend_command(service, server, flags)
-    elif variable := _find_flag_variable(service, words):
+    elif variable := _find_flag_variable(service, server, words):
         _extend_variable(service, variable, flags)
-    elif BITNAMI_REPMGR in words:
-        raise Unwritable(f"the start script of {service.name} passes no flags to PostgreSQL; change its postgresql.conf")
+    elif closed := next((word for word in words if word in server.closed_scripts), ""):
+        raise Unwritable(f"the start script of {service.name} {server.closed_scripts[closed]}")
     else:
         raise Unwritable(f"Splitbrain cannot tell how {service.name} passes arguments to its server; add {flags} where that is started")
 
@@ -65,7 +83,7 @@ def _extend_variable(service: Service, name: str, flags: str) -> None:
     service.edit_variable(name, lambda value: f"{value} {flags}".strip())
 
 
-def _passes_on_flags(service: Service, server: str) -> bool:
+def _passes_on_flags(service: Service, server: Flags) -> bool:
     """Return whether further words of the service's command would become arguments of the server."""
     if any(_starts_server(call, server) for call in scripts.list_launches(service)):
         return True
@@ -77,7 +95,7 @@ def _passes_on_flags(service: Service, server: str) -> bool:
     return _starts_server([*(service.launch.command or ()), *command], server)
 
 
-def _find_call_ends(script: scripts.Script, server: str) -> list[int]:
+def _find_call_ends(script: scripts.Script, server: Flags) -> list[int]:
     if script.text.startswith(f"{PASS_ARGUMENTS} -"):  # it is from an earlier override
         return [len(script.text)]
     ends = []
@@ -87,21 +105,21 @@ def _find_call_ends(script: scripts.Script, server: str) -> list[int]:
     return ends
 
 
-def _starts_server(words: Sequence[str], server: str) -> bool:
+def _starts_server(words: Sequence[str], server: Flags) -> bool:
     """Return whether further words of this call would become arguments of the server."""
     call = scripts.strip_wrappers(words)
-    if not call or not STARTS_NO_SERVER.isdisjoint(call):
+    if not call or any(flag in call for flag in (*STARTS_NO_SERVER, *server.other_modes)):
         return False
-    if posixpath.basename(call[0]) in PROGRAMS[server]:
+    if posixpath.basename(call[0]) in server.programs:
         return True
-    if BITNAMI_SCRIPT.fullmatch(call[0]):  # its arguments override its variable, except for MySQL
-        return len(call) > 1 and server != "mysql"
+    if call[0] in map(BITNAMI_SCRIPT.format, server.bitnami_apps):
+        return len(call) > 1 and server.bitnami_takes_arguments
     # The official entry scripts supply the program's name.
     wrappers = words[: len(words) - len(call)]
     return bool(wrappers) and "entrypoint" in wrappers[-1] and (call[0].startswith("-") or call[0].endswith(".conf"))
 
 
-def _extend_command(service: Service, server: str, flags: str) -> None:
+def _extend_command(service: Service, server: Flags, flags: str) -> None:
     """Append the flags to the command. If that cannot be repeated or extended, leave it alone, and let the entry point add them."""
     command = service.get_command("command")
     appended = [Insertion(f" {flags}")]
@@ -109,10 +127,10 @@ def _extend_command(service: Service, server: str, flags: str) -> None:
         scripts.set_command(service, "command", _append(command, flags), appended)
         return
     entrypoint = scripts.split_command(service.get_command("entrypoint"))
-    if server != "nats" or any(word.endswith(".sh") for word in entrypoint):
+    if not server.may_lack_shell or any(word.endswith(".sh") for word in entrypoint):
         wrapper = ["sh", "-c", f"{PASS_ARGUMENTS} {flags}", "sh"]
         scripts.set_command(service, "entrypoint", [*wrapper, *entrypoint], [Insertion(f"{' '.join(wrapper)} ")])
-    elif entrypoint and not service.launch.config_path:  # NATS's image has no shell
+    elif entrypoint and not service.launch.config_path:
         scripts.set_command(service, "entrypoint", _append(entrypoint, flags), appended)
     else:  # this fails with the reason, or else Compose shows whether the flags arrive
         scripts.set_command(service, "command", _append(command, flags), appended)
@@ -122,8 +140,9 @@ def _append(command: Command, flags: str) -> Command:
     return f"{command.rstrip()} {flags}" if isinstance(command, str) else [*command, *flags.split()]
 
 
-def _find_flag_variable(service: Service, words: Sequence[str]) -> str:
+def _find_flag_variable(service: Service, server: Flags, words: Sequence[str]) -> str:
     """Return the variable from which the image's start script takes more flags, or ""."""
-    if bitnami := BITNAMI_SCRIPT.search(" ".join(words)):
-        return f"{bitnami[1].upper()}_EXTRA_FLAGS"
-    return "REDIS_ARGS" if "redis-stack" in service.launch.image else ""
+    for app in server.bitnami_apps:
+        if any(BITNAMI_SCRIPT.format(app) in word for word in words):
+            return f"{name_bitnami_product(app).upper()}_EXTRA_FLAGS"
+    return next((variable for image, variable in server.image_variables.items() if image in service.launch.image), "")

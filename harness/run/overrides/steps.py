@@ -9,12 +9,10 @@ from typing import NamedTuple
 from splitbrain.harness.clusters.attached.data_folders import is_within
 from splitbrain.harness.core.fix_steps import Step
 from splitbrain.harness.core.fixes import Change
-from splitbrain.harness.run.overrides import kafka, redis
 from splitbrain.harness.run.overrides.erasure import Loss, Replaced, Storage, describe_losses
 from splitbrain.harness.run.overrides.services import Service
+from splitbrain.harness.run.overrides.writers import FixWriter, find_writer, list_writers
 
-FSYNC = ("fsync=on", "postgresql.parameters.fsync=on")
-STORED_BY_PATRONI = "bootstrap.dcs."
 UP = Step("up", "Start the project. From now on, name the override in each Compose command, or move its settings into your own file")
 
 
@@ -24,25 +22,23 @@ class Applied(NamedTuple):
     change: Change
     services: Sequence[Service]
 
+    @property
+    def writer(self) -> FixWriter:
+        """The one that writes the change."""
+        return find_writer(self.change.program)
+
 
 def list_steps(changes: Sequence[Applied], replaced: Sequence[Replaced], storage: Storage, unlock: Step) -> list[Step]:
     """Return the steps in their order, or none if a plain `up` is enough. They have `unlock` if anything must precede the `up`."""
     losses = [loss for service in replaced for loss in storage.list_losses(service)]
-    with_redis = {service.name for applied in changes if applied.change.program == "redis" for service in applied.services}
-    with_redis |= {name for name, launch in storage.launches.items() if launch.server in redis.SERVERS}
-    servers = [service for service in replaced if service.name in with_redis]
-    before = list(_ask_for_dumps(losses))
-    before += [step for server in servers for step in redis.list_checks(storage.launches[server.name], server.containers)]
-    for server in servers:
-        if server.gets_append_only_file:
-            before += redis.list_rewrites(storage.launches[server.name], server.containers)
-    before += [step for applied in changes for step in _change_stored_settings(applied)]
+    before = [*_ask_for_dumps(losses), *_prepare_servers(changes, replaced, storage)]
+    before += [step for applied in changes for step in applied.writer.list_steps_before(applied.services, applied.change.settings)]
     before.sort(key=lambda step: step.kind != "confirm")  # until then, nothing is changed
     saves, restores = _move_data(losses, replaced)
     saves += [step for service in replaced if storage.may_have_other_files(service) for step in _keep_files(service)]
     if saves or restores:
         before += [Step("stop", "Stop the services, so that their files are complete", tuple(each.name for each in replaced)), *saves]
-    after = [step for applied in changes for step in _sync_disks(applied)]
+    after = [step for applied in changes for step in applied.writer.list_steps_after(applied.services, applied.change.settings)]
     if before:
         return list(dict.fromkeys([*before, unlock, *restores, UP, *after]))
     return list(dict.fromkeys([UP, *after])) if after else []
@@ -54,28 +50,17 @@ def _ask_for_dumps(losses: Sequence[Loss]) -> Iterator[Step]:
         yield Step("confirm", says, tuple(dict.fromkeys(loss.service for loss in unsaved)))
 
 
-def _change_stored_settings(applied: Applied) -> Iterator[Step]:
-    """Yield the steps for a cluster that has stored its settings, and ignores those in its files."""
-    change = applied.change
-    if change.program == "patroni":
-        yield from _edit_stored_config(applied.services[0], change.settings)
-    elif change.program == "kafka":
-        yield from kafka.list_stored_settings_steps(applied.services, change.settings)
-
-
-def _edit_stored_config(service: Service, settings: Sequence[str]) -> Iterator[Step]:
-    config = ["-c", service.launch.config_path] if service.launch.config_path else []
-    for setting in settings:
-        if setting.startswith(STORED_BY_PATRONI):
-            assignment = setting.removeprefix(STORED_BY_PATRONI)
-            arguments = ("patronictl", *config, "edit-config", "--force", "--set", assignment)
-            yield Step("exec", f"Set {assignment} in the configuration that the cluster has stored", (service.name,), arguments)
-
-
-def _sync_disks(applied: Applied) -> Iterator[Step]:
-    if any(setting in FSYNC for setting in applied.change.settings):
-        name = applied.services[0].name  # `sync` covers all disks of the host
-        yield Step("exec", "Write to disk what was stored without fsync", (name,), ("sync",))
+def _prepare_servers(changes: Sequence[Applied], replaced: Sequence[Replaced], storage: Storage) -> Iterator[Step]:
+    """Yield the steps that check each replaced server, and then those that make it store its data."""
+    servers = []
+    for writer in list_writers():
+        changed = {service.name for applied in changes if applied.writer is writer for service in applied.services}
+        servers += [(writer, service) for service in replaced if service.name in changed or storage.has_server(service.name, writer)]
+    for writer, service in servers:
+        yield from writer.list_checks(storage.launches[service.name], service.containers)
+    for writer, service in servers:
+        if service.starts_storing:
+            yield from writer.list_saves(storage.launches[service.name], service.containers)
 
 
 def _keep_files(service: Replaced) -> Iterator[Step]:

@@ -22,6 +22,7 @@ from splitbrain.harness.run.overrides.draft import OVERRIDE_FILE, Draft, Edit, E
 from splitbrain.harness.run.overrides.erasure import Events, Storage, read_launches
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.project import Project
+from splitbrain.harness.run.overrides.writers import find_writer
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import Plan
@@ -144,9 +145,9 @@ def _list_edits(fix: Fix, change: Change, events: Events) -> list[Edit]:
     if any(MASK in launches[node].config_path for node in fix.nodes):
         raise Unwritable("the path of the configuration has a password in it")
     nodes = list(fix.nodes)
-    if change.program == "kafka":  # separate controllers hold the elections, by their own defaults
+    if find_writer(change.program).changes_all:
         outside = events.get("apart", {}).get("nodes", {})
-        nodes += [node for node, launch in launches.items() if launch.program == "kafka" and node not in (*nodes, *outside)]
+        nodes += [node for node, launch in launches.items() if launch.program == change.program and node not in (*nodes, *outside)]
     return [Edit(launches[node].service, launches[node], change) for node in nodes]
 
 

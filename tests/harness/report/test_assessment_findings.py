@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from splitbrain.harness.check.remedies.repairs import REPAIRS
+from splitbrain.harness.check.remedies.repairs import list_repairs
 from splitbrain.harness.core.fixes import Fix, Override
 from splitbrain.harness.core.verdict import Primaries, Staleness
 from splitbrain.harness.report.assessment.findings import (
@@ -144,7 +144,7 @@ def test_every_declared_fix_has_a_cost():
             place = places.get(getattr(call.func, "id", "")) if isinstance(call, ast.Call) else None
             if place is not None and len(call.args) <= place and "cost" not in [keyword.arg for keyword in call.keywords]:
                 costless.append(f"{file}:{call.lineno}")
-    assert not costless and all(repair.cost for repair in REPAIRS)
+    assert not costless and all(repair.cost for repair in list_repairs())
 
 
 def test_the_writes_after_an_erasure_do_not_dilute_its_total(tmp_path):

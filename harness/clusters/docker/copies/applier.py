@@ -31,13 +31,14 @@ from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.roster import ChangingCluster, Roster
 from splitbrain.harness.core.errors import SplitbrainError, Unsupported
-from splitbrain.harness.core.fix_steps import REDIS_PASSWORD, REDIS_USER, Step
+from splitbrain.harness.core.fix_steps import Step
 from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.core.protocols.applying import CHANGE_APPLIED, CHANGE_DOUBT, AppliedChange, ChangeFollower
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.fault_backend import Evidence, UndoEvidence
 from splitbrain.harness.core.protocols.node_changes import Basis, Change
 from splitbrain.harness.core.protocols.recreation import STEP_LIMIT_S
+from splitbrain.harness.core.protocols.server_programs import StepLogin
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.readiness import has_default_timeout
 from splitbrain.harness.core.service import STUCK_EVENT
@@ -46,7 +47,6 @@ from splitbrain.harness.core.target_loading import load_target_class
 MECHANISM = "Compose replaces the containers whose settings the override changes"
 UP = Step("up", "Start the project")
 COMPOSE_GRACE_S = 15.0  # after a service has failed, for `up` to deal with the others
-REDIS = "redis"
 
 
 class CopyApplier:
@@ -67,7 +67,7 @@ class CopyApplier:
         self._containers, self._roster, self._exits, self._leave_down = containers, roster, exits, leave_down
         self._emit = cluster.spec.emit
         self._calls = LimitedCalls(engine, lambda: cluster.is_hurried)
-        self._runner = StepRunner(engine, copy, cluster.spec.owner_pid, self._find_redis_login)
+        self._runner = StepRunner(engine, copy, cluster.spec.owner_pid, self._find_login)
         self._services = json.loads(Path(self._change.file).read_bytes())["services"]
         self._waiting = [*self._change.steps, UP] if all(step.kind != "up" for step in self._change.steps) else list(self._change.steps)
         self._done: list[Step] = []
@@ -223,16 +223,16 @@ class CopyApplier:
         seen = inspect_containers(self._engine, nodes, with_data=True) if nodes else {}
         return {node.name: DataFolders(running[node.label], seen[node.name].data_folders) for node in nodes}
 
-    def _find_redis_login(self, container: Inspection) -> Mapping[str, Any]:
+    def _find_login(self, wanted: StepLogin, container: Inspection) -> Mapping[str, Any]:
         """Return the login that the run's own clients use, else the exported one, else the likeliest that the container offers."""
         target, service = self._cluster.spec.target, get_service(container)
-        if target.name == REDIS and service in self._list_tested_services():
+        if target.name == wanted.target and service in self._list_tested_services():
             return target.opt
-        if exported := os.environ.get(REDIS_PASSWORD):
+        if exported := os.environ.get(wanted.password_variable):
             register_secrets([exported])  # a step may print it
-            return {"user": os.environ.get(REDIS_USER), "password": exported}
+            return {"user": os.environ.get(wanted.user_variable), "password": exported}
         seen = inspect_containers(self._engine, [Node(service, 0, service, container["Name"].lstrip("/"))])
-        logins = [login for instance in detect_instances(load_target_class(REDIS), seen).values() for login in instance.logins]
+        logins = [login for instance in detect_instances(load_target_class(wanted.target), seen).values() for login in instance.logins]
         return min(logins, key=lambda login: login.order).options if logins else {}
 
     async def _settle_nodes(self, waiting: ChangeWait) -> None:

@@ -23,13 +23,13 @@ from splitbrain.harness.clusters.docker.copies.program import Compose, quote_las
 from splitbrain.harness.clusters.docker.copies.starting import start_services
 from splitbrain.harness.clusters.docker.engine import Engine, format_api_error
 from splitbrain.harness.clusters.docker.exec_command import exec_in_container
-from splitbrain.harness.core.fix_steps import KEEP_CREATED, LOCK_KEY, REDIS_PASSWORD, REDIS_USER, START_ARGUMENTS, SUBCOMMANDS, Step
+from splitbrain.harness.core.fix_steps import KEEP_CREATED, LOCK_KEY, START_ARGUMENTS, SUBCOMMANDS, Step
 from splitbrain.harness.core.protocols.copies import Copy, PendingChange
 from splitbrain.harness.core.protocols.recreation import STEP_LIMIT_S
+from splitbrain.harness.core.protocols.server_programs import StepLogin, list_step_logins
 
 Inspection = Mapping[str, Any]
-LOGIN_OPTIONS = {REDIS_USER: "user", REDIS_PASSWORD: "password"}
-LOGIN_REFUSALS = ("NOAUTH", "WRONGPASS", "AUTH failed")
+FindLogin = Callable[[StepLogin, Inspection], Mapping[str, Any]]
 
 
 class StepFailed(Exception):
@@ -52,9 +52,9 @@ def get_service(container: Inspection) -> str:
 
 
 class StepRunner:
-    """Runs the steps of one copy. `find_login` returns the options `user` and `password` for the Redis in a container, if it has them."""
+    """Runs the steps of one copy. `find_login` returns the options `user` and `password` for the server in a container, if it has them."""
 
-    def __init__(self, engine: Engine, copy: Copy, owner_pid: int, find_login: Callable[[Inspection], Mapping[str, Any]]) -> None:
+    def __init__(self, engine: Engine, copy: Copy, owner_pid: int, find_login: FindLogin) -> None:
         self._engine, self._copy, self._owner_pid, self._find_login = engine, copy, owner_pid, find_login
         self._archives: dict[str, IO[bytes]] = {}
         self._files = contextlib.ExitStack()
@@ -127,8 +127,12 @@ class StepRunner:
         if container["State"]["Status"] != "running":
             raise StepFailed(f"{get_service(container)} is not running")
         # A step gets no other variable: it could ask for any secret of this machine.
-        login = self._find_login(container) if REDIS_PASSWORD in step.variables else {}
-        variables = {name: str(login[option]) for name, option in LOGIN_OPTIONS.items() if name in step.variables and login.get(option)}
+        logins = [login for login in list_step_logins() if login.password_variable in step.variables]
+        variables: dict[str, str] = {}
+        for login in logins:
+            options = self._find_login(login, container)
+            values = {login.user_variable: options.get("user"), login.password_variable: options.get("password")}
+            variables |= {name: str(value) for name, value in values.items() if name in step.variables and value}
         if START_ARGUMENTS in step.variables:
             variables[START_ARGUMENTS] = " ".join(container["Args"])
         completed = exec_in_container(self._engine, container["Id"], step.arguments, variables, STEP_LIMIT_S, cancel)
@@ -139,9 +143,11 @@ class StepRunner:
         if exec_in_container(self._engine, container["Id"], ["sh", "-c", ":"], {}, STEP_LIMIT_S, cancel).code:
             raise StepFailed(f"Splitbrain needs `sh` in the image of {get_service(container)} to run it", is_certain=False)
         why = quote_last_words(completed)
-        if REDIS_PASSWORD in step.variables and any(word in completed.stdout + completed.stderr for word in LOGIN_REFUSALS):
-            raise StepFailed(f"{why}; export the password as {REDIS_PASSWORD}", is_certain=False)
-        if withheld := [name for name in step.variables if name not in (*LOGIN_OPTIONS, START_ARGUMENTS)]:
+        for login in logins:
+            if any(word in completed.stdout + completed.stderr for word in login.refusals):
+                raise StepFailed(f"{why}; export the password as {login.password_variable}", is_certain=False)
+        known = [name for login in list_step_logins() for name in (login.user_variable, login.password_variable)]
+        if withheld := [name for name in step.variables if name not in (*known, START_ARGUMENTS)]:
             raise StepFailed(f"{why}; a rehearsal does not pass on {', '.join(withheld)}", is_certain=False)
         raise StepFailed(why)
 

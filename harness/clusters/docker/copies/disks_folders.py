@@ -21,29 +21,13 @@ from splitbrain.harness.clusters.attached.data_folders import is_within
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, escape_dollars, unescape_dollars
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.helper import remove_container
-from splitbrain.harness.core.protocols.containers import find_option_value
 from splitbrain.harness.core.protocols.copies import Copy
+from splitbrain.harness.core.protocols.server_programs import PLAIN_PATH, PlannedStart, list_server_programs, name_bitnami_product
 
-PLAIN_PATH = r"/[\w./@+-]+"
-DATA_VARIABLE = re.compile(r"PGDATA|\w*(DATA_?DIR|DATA_LOG_DIR|WAL_?DIR|MNESIA_BASE|MNESIA_DIR)|KAFKA_(CFG_)?LOG_DIRS")
+DATA_VARIABLE = r"\w*(DATA_?DIR|WAL_?DIR)"
 DATA_OPTION = re.compile(
     rf"(?<!\S)(?:--?(?:(?:data|wal|store)[-_]?dir|dir|dbpath|pgdata|store|sd)|-D)[= ]['\"]?({PLAIN_PATH})(?![^\s'\";])"
 )
-DEFAULT_FOLDERS = {  # a word of the command -> where that server keeps its data unless it is told otherwise
-    "nats-server": "/tmp/nats",
-    "pg_ctlcluster": "/var/lib/postgresql",
-    "patroni": "/var/lib/postgresql",
-    "mysqld": "/var/lib/mysql",
-    "mysqld_safe": "/var/lib/mysql",
-    "mariadbd": "/var/lib/mysql",
-    "mongod": "/data/db",
-    "rabbitmq-server": "/var/lib/rabbitmq",
-    "eswrapper": "/usr/share/elasticsearch/data",
-    "opensearch": "/usr/share/opensearch/data",
-}
-WORKING_FOLDER_SERVERS = frozenset({"redis-server", "valkey-server", "keydb-server"})  # they keep it in their working folder
-WITHOUT_DATA = frozenset({"--sentinel", "redis-sentinel", "valkey-sentinel", "redis-cli", "valkey-cli"})  # other uses of their images
-BITNAMI_SERVER = re.compile(r"(redis|valkey|etcd|postgresql|mysql|mariadb|mongodb|rabbitmq|zookeeper)(-cluster|-repmgr|-galera|-sharded)?")
 # Too much to copy into a volume. Only root can create a folder in these, so a new mount point there has the right owner.
 SYSTEM_FOLDERS = ("/", "/etc", "/home", "/opt", "/usr", "/usr/local", "/usr/share", "/var", "/var/lib")
 FAILS_ON_MOUNT_POINT = re.compile(r"\b(rm -\w*r\w* [^\s*]+(\s|$)|rmdir |mv |mkdir (?!-p))")
@@ -102,31 +86,28 @@ def select_mountable(copy: Copy, missed: Mapping[str, Sequence[str]]) -> dict[st
 def guess_data_folders(service: Mapping[str, Any], image: Mapping[str, Any]) -> list[str]:
     """Return the folders that a service's variables and command name for data, or else its server's default."""
     variables = dict(text.partition("=")[::2] for text in image.get("Env") or ()) | dict(service.get("environment") or {})
-    values = [str(value) for key, value in variables.items() if DATA_VARIABLE.fullmatch(key)]
+    patterns = [DATA_VARIABLE, *(program.data_variable for program in list_server_programs() if program.data_variable)]
+    values = [str(value) for key, value in variables.items() if any(re.fullmatch(pattern, key) for pattern in patterns)]
     folders = [path for value in values for path in value.split(",") if re.fullmatch(PLAIN_PATH, path)]
     command = _join_command(service, image)
     folders += DATA_OPTION.findall(command)
     has_volume = any(mount["type"] == "volume" for mount in service.get("volumes", ()))
     if not folders and not has_volume:
         working_folder = unescape_dollars(service.get("working_dir") or "") or image.get("WorkingDir") or "/"
-        folders = _guess_default_folders(command, variables, image, working_folder)
+        programs = {posixpath.basename(word.strip("'\"")) for word in command.split()}
+        folders = _guess_default_folders(PlannedStart(command, programs, image.get("Cmd") or (), variables, working_folder))
     return sorted(set(map(posixpath.normpath, folders)))
 
 
-def _guess_default_folders(command: str, variables: Mapping[str, Any], image: Mapping[str, Any], working_folder: str) -> list[str]:
+def _guess_default_folders(start: PlannedStart) -> list[str]:
     """Return where the server keeps its data unless it is told otherwise."""
-    if bitnami := BITNAMI_SERVER.fullmatch(str(variables.get("BITNAMI_APP_NAME"))):
-        return [f"/bitnami/{bitnami[1]}"]
-    programs = {posixpath.basename(word.strip("'\"")) for word in command.split()}
-    if "etcd" in programs and "-data-dir" not in command:
-        name = find_option_value(command.split(), "--name", "-name") or variables.get("ETCD_NAME") or "default"
-        folder = posixpath.join(working_folder, f"{name}.etcd")
-        return [folder] if re.fullmatch(PLAIN_PATH, folder) else []
-    # The image's own command counts too, since the service's may be a script, or only options for the entry point.
-    has_server = programs & WORKING_FOLDER_SERVERS or WORKING_FOLDER_SERVERS.intersection(image.get("Cmd") or ())
-    if has_server and not programs & WITHOUT_DATA:
-        return [working_folder]
-    return [DEFAULT_FOLDERS[program] for program in programs & DEFAULT_FOLDERS.keys()]
+    programs, app = list_server_programs(), start.variables.get("BITNAMI_APP_NAME", "")
+    if any(app in program.bitnami_apps for program in programs):
+        return [f"/bitnami/{name_bitnami_product(app)}"]
+    for program in programs:
+        if (folders := program.guess_folders(start)) is not None:
+            return folders
+    return [folder for program in programs for word, folder in program.default_folders.items() if word in start.programs]
 
 
 def _join_command(service: Mapping[str, Any], image: Mapping[str, Any]) -> str:

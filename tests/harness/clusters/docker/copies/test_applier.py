@@ -10,11 +10,12 @@ import pytest
 from splitbrain.harness.clusters.docker.anonymous_volumes import OWNS
 from splitbrain.harness.clusters.docker.attach import NUMBER, SERVICE
 from splitbrain.harness.clusters.docker.copies import applier, change_steps, waiting
-from splitbrain.harness.core.fix_steps import KEEP_CREATED, LOCK_KEY, REDIS_PASSWORD, Step
+from splitbrain.harness.core.fix_steps import KEEP_CREATED, LOCK_KEY, Step
 from splitbrain.harness.core.protocols.applying import CHANGE_APPLIED, CHANGE_DOUBT
 from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.copies import Copy, PendingChange
 from splitbrain.harness.core.protocols.target import Node
+from splitbrain.targets.redis.server_programs import REDIS_PASSWORD
 
 SUCCESS = Completed(0, "", "")
 REASON = "the files are those of another version"

@@ -6,10 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.clusters.docker.launches import ServiceLaunch
-from splitbrain.harness.core.fix_steps import REDIS_PASSWORD, REDIS_USER, START_ARGUMENTS
-from splitbrain.harness.run.overrides.redis import LOGINS_CONFIRMED, list_checks, list_rewrites
+from splitbrain.harness.core.fix_steps import START_ARGUMENTS
+from splitbrain.harness.core.protocols.launches import ServiceLaunch
+from splitbrain.targets.redis.fix_writers import LOGINS_CONFIRMED, RedisWriter
 from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
+from splitbrain.targets.redis.server_programs import REDIS_PASSWORD, REDIS_USER
 from testkit.harness.copies import write_compose
 from tests.harness.run.overrides.made_up_parts import go_without_compose, install, make_part, read_changed, run_preludes, write
 
@@ -67,7 +68,7 @@ def describe_server(calls, password="", users="default"):
 )
 @pytest.mark.promise(name="logins-kept")
 def test_the_steps_end_if_a_login_may_exist_only_in_the_running_server(server, arguments, variables, passes):
-    assert succeeds(list_checks(LAUNCH, 1), server, arguments, **variables) is passes
+    assert succeeds(RedisWriter().list_checks(LAUNCH, 1), server, arguments, **variables) is passes
 
 
 @pytest.mark.parametrize(
@@ -83,28 +84,28 @@ def test_the_steps_end_if_a_login_may_exist_only_in_the_running_server(server, a
 def test_a_file_of_users_counts_only_for_what_it_has(calls, running, passes):
     write_file("users.acl", "user app on #1\nuser default off\n", 100)
     server = describe_server(calls, users=f"{running.split()[1]}\ndefault") | {"acl list": f"{running}\nuser default off"}
-    assert succeeds(list_checks(LAUNCH, 1), server, "--aclfile users.acl") is passes
+    assert succeeds(RedisWriter().list_checks(LAUNCH, 1), server, "--aclfile users.acl") is passes
 
 
 @pytest.mark.parametrize("arguments", ["--tls-cert-file /c.pem --tls-key-file /k.pem --tls-key-file-pass x", "redis-server own.conf"])
 def test_the_client_speaks_tls_with_the_servers_certificate(arguments):
     Path("own.conf").write_text('tls-cert-file "/c.pem"\ntls-key-file /k.pem\n# tls-key-file redis.key\n')
-    assert succeeds(list_rewrites(LAUNCH, 1), {"info persistence": COMPLETE}, arguments, CREDENTIALS=" /c.pem /k.pem")
+    assert succeeds(RedisWriter().list_saves(LAUNCH, 1), {"info persistence": COMPLETE}, arguments, CREDENTIALS=" /c.pem /k.pem")
 
 
 def test_the_client_logs_in_as_the_callers_user():
-    assert succeeds(list_checks(LAUNCH, 1), describe_server([]), CREDENTIALS=" admin", **{REDIS_USER: "admin"})
+    assert succeeds(RedisWriter().list_checks(LAUNCH, 1), describe_server([]), CREDENTIALS=" admin", **{REDIS_USER: "admin"})
 
 
 @pytest.mark.parametrize("reply", [COMPLETE.replace("enabled:1", "enabled:0"), COMPLETE.replace(":ok", ":err"), "NOPERM"])
 def test_the_steps_end_unless_the_append_only_file_is_complete(reply):
-    assert not succeeds(list_rewrites(LAUNCH, 1), {"info persistence": reply})
+    assert not succeeds(RedisWriter().list_saves(LAUNCH, 1), {"info persistence": reply})
 
 
 @pytest.mark.parametrize("state", ["in_progress", "scheduled"])
 def test_the_steps_wait_while_redis_writes_that_file(monkeypatch, state):
     install(monkeypatch, "sleep", "sed -i /aof_rewrite/d 'info persistence'; touch waited")
-    assert succeeds(list_rewrites(LAUNCH, 1), {"info persistence": f"{COMPLETE}\naof_rewrite_{state}:1"})
+    assert succeeds(RedisWriter().list_saves(LAUNCH, 1), {"info persistence": f"{COMPLETE}\naof_rewrite_{state}:1"})
     assert Path("waited").exists()
 
 

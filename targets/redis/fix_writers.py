@@ -1,17 +1,18 @@
-"""Keeps what a new container of Redis would lose: a snapshot that it ignores, and logins that were set while the old one ran."""
+"""Changes Redis's flags, and keeps what a new container would lose: a snapshot that it ignores, and logins that were set at run time."""
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
-from splitbrain.harness.clusters.docker.launches import ServiceLaunch
-from splitbrain.harness.core.fix_steps import REDIS_PASSWORD, REDIS_USER, START_ARGUMENTS, Step
+from splitbrain.harness.core.fix_steps import START_ARGUMENTS, Step
+from splitbrain.harness.core.protocols.launches import ServiceLaunch
+from splitbrain.harness.run.overrides.flags import Flags
 from splitbrain.harness.run.overrides.preludes import add_prelude
 from splitbrain.harness.run.overrides.services import Service
+from splitbrain.harness.run.overrides.writers import FixWriter
+from splitbrain.targets.redis.server_programs import REDIS_PASSWORD, REDIS_USER, RedisServer
 
-APPEND_ONLY = "appendonly=yes"
-SERVERS = ("redis-server", "valkey-server")
 DEFAULT_PORT = 6379
 LOGINS_CONFIRMED = "LOGINS_ARE_IN_FILES"
 
@@ -76,22 +77,39 @@ ask info persistence | grep -Ec "^aof_(enabled:1|last_bgrewrite_status:ok)" | gr
 """
 
 
-def adopt_snapshot(service: Service, folder: str) -> None:
-    """Let a server that gets an append-only file start with its snapshot in this folder, whenever that has the later data."""
-    add_prelude(service, ADOPT_SNAPSHOT.format(folder=shlex.quote(folder), product=_name_product(service.launch)))
+class RedisWriter(FixWriter):
+    """Writes the fixes of Redis and Valkey."""
+
+    program = RedisServer.name
+    flags = Flags(
+        ("redis-server", "valkey-server", "redis-stack-server"),
+        "--{} {}",
+        other_modes=("--sentinel",),
+        bitnami_apps=RedisServer.bitnami_apps,
+        image_variables={"redis-stack": "REDIS_ARGS"},
+        last_variable="VALKEY_EXTRA_FLAGS",
+    )
+    servers = ("redis-server", "valkey-server")
+    storing_setting = "appendonly=yes"
+
+    def adopt_data(self, service: Service, folders: Sequence[str]) -> None:
+        """Let a server that gets an append-only file start with its snapshot, whenever that has the later data."""
+        folder = min(folders, key=len, default=".").removesuffix("/appendonlydir")
+        add_prelude(service, ADOPT_SNAPSHOT.format(folder=shlex.quote(folder), product=_name_product(service.launch)))
+
+    def list_checks(self, launch: ServiceLaunch, containers: int) -> Iterator[Step]:
+        """Yield the steps that fail if a new container would lack a login of the running server, or a replica is cut off."""
+        says = f"Check the logins and the replication of {launch.service}. Its login, if any, must be in {REDIS_PASSWORD} and {REDIS_USER}"
+        for index in range(1, containers + 1):
+            yield _run_script(launch, index, says, CHECK, LOGINS_CONFIRMED)
+
+    def list_saves(self, launch: ServiceLaunch, containers: int) -> Iterator[Step]:
+        """Yield the steps after which the running server has all writes in a file, even if it has no time for a snapshot when it stops."""
+        for index in range(1, containers + 1):
+            yield _run_script(launch, index, f"Have {launch.service} write its data to an append-only file", WRITE_FILE)
 
 
-def list_checks(launch: ServiceLaunch, containers: int) -> Iterator[Step]:
-    """Yield the steps that fail if a new container would lack a login of the running server, or a replica is cut off."""
-    says = f"Check the logins and the replication of {launch.service}. Its login, if any, must be in {REDIS_PASSWORD} and {REDIS_USER}"
-    for index in range(1, containers + 1):
-        yield _run_script(launch, index, says, CHECK, LOGINS_CONFIRMED)
-
-
-def list_rewrites(launch: ServiceLaunch, containers: int) -> Iterator[Step]:
-    """Yield the steps after which the running server has all writes in a file, even if it has no time for a snapshot when it stops."""
-    for index in range(1, containers + 1):
-        yield _run_script(launch, index, f"Have {launch.service} write its data to an append-only file", WRITE_FILE)
+FIX_WRITERS = (RedisWriter(),)
 
 
 def _run_script(launch: ServiceLaunch, index: int, says: str, script: str, *variables: str) -> Step:

@@ -9,8 +9,10 @@ from __future__ import annotations
 import posixpath
 import re
 from collections import ChainMap
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
+
+from splitbrain.harness.core.protocols.containers import find_option_value
 
 QUOTED = r""""(?:\\.|[^"\\])*"|'[^']*'"""
 GAP = re.compile(r"(?:[\s,;]+|(?:#|//).*)*")  # what may stand between two entries
@@ -23,6 +25,11 @@ MAX_FILES = 20
 
 Block = dict[str, Any]
 Scopes = ChainMap[str, Any]  # the enclosing blocks from the inside out; any of their keys can be used as a variable
+
+
+def find_nats_config(argv: Sequence[str]) -> str:
+    """Return the path of the configuration file in a server's arguments, or ""."""
+    return find_option_value(argv, "-c", "--c", "-config", "--config")
 
 
 def read_nats_config(path: str, env: Mapping[str, str], read: Callable[[str], str | None]) -> Block:

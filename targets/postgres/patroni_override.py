@@ -9,12 +9,12 @@ from collections.abc import Sequence
 
 import yaml
 
-from splitbrain.harness.clusters.docker.launches import UNREADABLE
 from splitbrain.harness.core.written_secrets import has_written_secret
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.preludes import WRITABLE_FOLDER, add_config, add_prelude, can_write_files, format_writing
 from splitbrain.harness.run.overrides.scripts import set_command
 from splitbrain.harness.run.overrides.services import Insertion, Service, make_digest
+from splitbrain.targets.postgres.server_programs import UNREADABLE
 
 FOLDER = f"{WRITABLE_FOLDER}/patroni-fix"
 SPILO_VARIABLE, PATRONI_VARIABLE = "SPILO_CONFIGURATION", "PATRONI_CONFIGURATION"

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
 from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.protocols.server_programs import ReadText
 
 PROGRAMS = {"redis-server": "Redis", "redis-sentinel": "Redis", "valkey-server": "Valkey", "valkey-sentinel": "Valkey"}
 TITLE_ADDRESS = re.compile(r"\S*:(\d+)")
@@ -20,7 +21,6 @@ ESCAPED_LETTERS = {"n": b"\n", "r": b"\r", "t": b"\t", "b": b"\b", "a": b"\a"}
 COMMAND_ENDS = (";", "&", "&&", "|", "||")
 
 Directive = list[str]  # its name in lower case, and its arguments
-ReadText = Callable[[str], str | None]  # path -> the text of that file; None if it cannot be read
 
 
 def list_redis_words(container: Container, argv: Sequence[str]) -> list[str]:

@@ -10,6 +10,8 @@ from typing import NamedTuple
 from splitbrain.harness.core.fix_steps import Step
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.services import Service
+from splitbrain.harness.run.overrides.writers import FixWriter
+from splitbrain.targets.kafka.server_programs import KafkaServer
 
 
 class Image(NamedTuple):
@@ -39,7 +41,23 @@ PLAINTEXT = "PLAINTEXT"
 BASIC_SETTINGS = ("PROCESS_ROLES", "ZOOKEEPER_CONNECT")  # every server has one of them
 
 
-def set_in_kafka(service: Service, settings: Sequence[str]) -> None:
+class KafkaWriter(FixWriter):
+    """Writes the fixes of Kafka."""
+
+    program = KafkaServer.name
+    changes_all = True  # separate controllers hold the elections, by their own defaults
+
+    def write(self, service: Service, settings: Sequence[str]) -> None:
+        _set_variables(service, settings)
+
+    def list_steps_before(self, services: Sequence[Service], settings: Sequence[str]) -> Iterator[Step]:
+        return _change_stored_settings(services, settings)
+
+
+FIX_WRITERS = (KafkaWriter(),)
+
+
+def _set_variables(service: Service, settings: Sequence[str]) -> None:
     """Add a variable for each setting. Raise Unwritable unless the service is configured by variables already.
 
     Otherwise the variable might be ignored, and Apache's image would even drop its whole default configuration for it.
@@ -60,7 +78,7 @@ def _name_variable(service: Service, setting: str) -> str:
     return IMAGES[service.launch.config_path].prefix + setting.upper().replace(".", "_")
 
 
-def list_stored_settings_steps(services: Sequence[Service], settings: Sequence[str]) -> Iterator[Step]:
+def _change_stored_settings(services: Sequence[Service], settings: Sequence[str]) -> Iterator[Step]:
     """Yield the steps that change an existing cluster. Without tools, or if the brokers need a login, the user has to do that."""
     minimum = next((setting for setting in settings if setting.startswith(f"{STORED_SETTING}=")), "")
     if not minimum:
