@@ -17,8 +17,9 @@ Kind = Literal["word", "redirection", "end"]
 KEYWORDS = ("if", "then", "else", "elif", "while", "until", "do", "!", "{")  # a command may follow these
 SUBSTITUTION = "command_substitution"
 EXPANSION = "expansion"  # ${...}; a $NAME is left in the plain text
+QUOTED = ("string", "raw_string", "ansi_c_string")
 # These belong to one word, whatever they contain.
-UNDIVIDED = ("string", "raw_string", "ansi_c_string", "arithmetic_expansion", "process_substitution", "array", SUBSTITUTION, EXPANSION)
+UNDIVIDED = (*QUOTED, "arithmetic_expansion", "process_substitution", "array", SUBSTITUTION, EXPANSION)
 HERE_DOCUMENT = "heredoc_body"
 IGNORED = ("comment", HERE_DOCUMENT, "heredoc_end")
 ENDS = ("\n", ";", ";;", ";&", ";;&", "&", "&&", "|", "|&", "||", "(", ")")

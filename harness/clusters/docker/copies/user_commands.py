@@ -18,14 +18,14 @@ from fnmatch import fnmatchcase
 from itertools import pairwise
 from pathlib import Path
 
+from splitbrain.harness.clusters.docker.copies.local_code import separate_substitutions, split_outside_quotes, strip_script
 from splitbrain.harness.core.errors import UsageError
 
 MAX_SCRIPT_BYTES = 1 << 18
 COMPOSE_FILE_ENDINGS = ("compose.yml", "compose.yaml")  # a script may test that one exists; its health checks name localhost
+# Names are searched for without regard to quotes, since a quoted text or a script in another language may hold a command.
 WORD = re.compile(r"""[^\s"'=;&|()`<>,\[\]]+""")
 END_OF_COMMAND = re.compile(r"[;&|\n()`]")
-SIMPLE_COMMAND = re.compile(r"""(?:'[^']*'|"[^"]*"|[^;&|\n])+""")
-COMMENT = re.compile(r"^\s*#.*", re.MULTILINE)
 OWN_VARIABLE = re.compile(r"\$\{?(SPLITBRAIN_|COMPOSE_)")
 COMPOSE_OPTIONS_WITH_VALUE = (
     "-p",
@@ -47,9 +47,7 @@ OBJECT_OPTION = re.compile(r"(?:\s(?:-v|--volume|--volumes-from|--net|--network|
 EXEC_OPERAND = re.compile(r"\bexec(?:\s+(?:(?:-[dit]*[euw]|--env|--env-file|--user|--workdir)\s+\S+|-\S+))*\s+(\S*)")
 IMAGE_COMMANDS = ("build", "buildx", "image", "images", "pull", "tag")
 # What Docker is given to read is for a program in a container, where localhost is that container.
-HERE_DOCUMENT = re.compile(r"""(\bdocker\b[^\n;&]*<<-? *["']?(\w+)["']?[^\n]*\n).*?^\s*\2$""", re.MULTILINE | re.DOTALL)
 PIPED_FILES = re.compile(r"\bcat [^;&|\n]*\|(?= *docker\b)")
-SUBSTITUTION = re.compile(r"\$\([^()]*\)|`[^`]*`")
 MESSAGE = re.compile(r"\s*((do|then|else)\s+)?(echo|printf)\s(?!.*(\$\(|`))", re.DOTALL)
 
 
@@ -103,7 +101,7 @@ def refuse_commands_on_original(commands: Sequence[str], original: Original) -> 
 
 def _read_scripts(command: str) -> dict[str, str]:
     """Return a description -> the code, for a command, the scripts that it names on this machine, and those that they name."""
-    scripts = [("a command", _strip_script(command))]
+    scripts = [("a command", strip_script(command))]
     folders, seen = {"."}, set()
     for _, text in scripts:  # the list grows
         for words in _split_commands(PIPED_FILES.sub("", text)):
@@ -112,7 +110,7 @@ def _read_scripts(command: str) -> dict[str, str]:
                 if os.path.realpath(path) not in seen and (code := _read_text(path)):
                     seen.add(os.path.realpath(path))
                     folders.add(os.path.dirname(path))
-                    scripts.append((f"the script {path}", _strip_script(code)))
+                    scripts.append((f"the script {path}", strip_script(code)))
     return dict(scripts)
 
 
@@ -133,11 +131,6 @@ def _read_text(path: str) -> str:
     except OSError:  # then the command fails too
         return ""
     return "" if b"\0" in content else content.decode(errors="replace")
-
-
-def _strip_script(text: str) -> str:
-    """Return the part of a script that runs on this machine, with continued lines joined."""
-    return HERE_DOCUMENT.sub(r"\1", COMMENT.sub("", text).replace("\\\n", " "))
 
 
 def _split_commands(text: str) -> list[list[str]]:
@@ -169,16 +162,16 @@ def _list_removed_paths(words: Sequence[str], original: Original) -> Iterator[st
 
 
 def _list_mentions(text: str, original: Original) -> Iterator[str]:
-    for command in SIMPLE_COMMAND.findall(text):  # within the quoted arguments of `docker exec`, localhost is the container
+    for command in split_outside_quotes(text):  # within the quoted arguments of `docker exec`, localhost is the container
         if MESSAGE.match(command):
             continue
         words = WORD.findall(command)
         yield from _list_published_ports(words[: _find_docker(words)], original)
         addresses = IP_ADDRESS.findall(" ".join(words[: _find_docker(words)]))
         yield from (f"the address {address}" for address in addresses if address in original.addresses)
-        # Without its quotes, "$FOLDER"/* is one word.
-        unquoted = WORD.findall(SUBSTITUTION.sub("$OUTPUT", command).replace('"', ""))
-        yield from _list_removed_paths(unquoted[: _find_docker(unquoted)], original)
+        for part in separate_substitutions(command) if "rm" in command.replace('"', "") else ():
+            unquoted = WORD.findall(part.replace('"', ""))  # without its quotes, "$FOLDER"/* is one word
+            yield from _list_removed_paths(unquoted[: _find_docker(unquoted)], original)
     for words in _split_commands(text):
         start = _find_docker(words)
         yield from _list_settings(words, original)

@@ -54,6 +54,12 @@ def check(tmp_path, monkeypatch):
         'echo "$(mongosh localhost:27017)"',
         "echo flush | mongosh --port 27017",
         "sh <<EOF\ndocker restart mongo1\nEOF",
+        "log=$(rm -rf master)",
+        "docker compose exec -T mongo1 sh <<EOF\necho $(docker exec mongo1 hostname)\nEOF",
+        "docker compose exec -T mongo1 sh <<EOF\nEOF; true\ndocker restart mongo1",
+        "docker compose restart db # don't wait\nmongosh --port 27017 # it's up",
+        "import os\nmask = 1 << 3\nos.system('true; docker restart mongo1')",
+        "const { execSync } = require('child_process'); // don't\nexecSync(`mongosh --port 27017`);",
     ],
 )
 def test_a_script_that_would_reach_the_original_is_refused(check, script):
@@ -68,6 +74,8 @@ def test_a_script_that_would_reach_the_original_is_refused(check, script):
         "cat init.js | docker compose exec -T mongo1 mongosh",
         f"docker compose exec -T mongo1 mongosh <<'EOF'\n{FILES['init.js']}\nEOF",
         "docker compose exec -T mongo1 rm -rf master/data",
+        "os.system('docker compose exec -T mongo1 sh <<EOF\nmongosh --port 27017\nEOF\n')",
+        "sh <<EOF\ndocker compose exec -T mongo1 sh -c 'true; mongosh --port 27017'\nEOF",
         'docker compose -f "$COMPOSE_FILE" -f upgrade.yml up -d',
         "sudo -E docker compose restart db",
         'rm -f master/notes.txt "$TEMPORARY"/*',
