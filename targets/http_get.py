@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import http.client
 import json
+from http import HTTPStatus
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.util.http_request import send_request
 
 TIMEOUT_S = 3.0
 
@@ -18,7 +17,7 @@ async def get_json_object(address: tuple[str, int], path: str) -> dict[str, Any]
     """Return the JSON object at this path. Raise Definite for any other answer, or none."""
     try:
         found = json.loads(await asyncio.to_thread(_request, address, "GET", path, None, TIMEOUT_S))
-    except (OSError, http.client.HTTPException, ValueError) as error:
+    except (OSError, ValueError) as error:
         raise Definite(f"GET {path} failed: {error}") from error
     if not isinstance(found, dict):
         raise Definite(f"GET {path} returned no JSON object")
@@ -29,14 +28,12 @@ async def send_json(address: tuple[str, int], method: str, path: str, body: Any,
     """Send a request that changes something. Raise Definite unless the server confirms it."""
     try:
         await asyncio.to_thread(_request, address, method, path, json.dumps(body), timeout_s)
-    except (OSError, http.client.HTTPException) as error:
+    except OSError as error:
         raise Definite(f"{method} {path} failed: {error}") from error
 
 
 def _request(address: tuple[str, int], method: str, path: str, body: str | None, timeout_s: float) -> bytes:
-    with contextlib.closing(http.client.HTTPConnection(*address, timeout=scale_limit(timeout_s))) as connection:
-        connection.request(method, path, body)
-        response = connection.getresponse()
-        if response.status != http.client.OK:
-            raise Definite(f"{method} {path} returned status {response.status}")
-        return response.read()
+    answer = send_request(address, path, timeout_s, method=method, body=body)
+    if answer.status != HTTPStatus.OK:
+        raise Definite(f"{method} {path} returned status {answer.status}")
+    return answer.body

@@ -9,12 +9,12 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
-import http.client
 import json
 import math
 import posixpath
 import re
 from collections.abc import Mapping, Sequence
+from http import HTTPStatus
 from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
@@ -25,6 +25,7 @@ from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.harness.core.urls import SERVER_NAME, Server, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.util.http_request import send_request
 from splitbrain.targets.database import display_name, display_names, serving_nodes
 from splitbrain.targets.membership import is_address_of, list_absent_members
 from splitbrain.targets.memory_limit import MemoryBudget
@@ -48,7 +49,7 @@ MANAGEMENT_HINT = "to find out, add -o management=http://HOST:15672, the address
 PLUGIN_HINT = "to find out, enable the management plugin and log in as a user with the tag administrator"
 PERMISSIONS_HINT = "use a user who may configure and read the queues splitbrain.*, and write to amq.default"
 QUEUE_LIMIT = "queue_limit"  # added to a server's properties if it refuses further queues
-HTTP_ERRORS = (OSError, http.client.HTTPException, ValueError)
+HTTP_ERRORS = (OSError, ValueError)
 ApiResponse = list[dict[str, Any]]
 
 
@@ -227,18 +228,15 @@ async def _query_management_api(nodes: Sequence[Node], site: Site, options: Mapp
 def _get_json(url: SplitResult, options: Mapping[str, Any], path: str) -> Any:
     """Return the JSON at this path. Raise PermissionError if the user may not read it, and one of HTTP_ERRORS for any other failure."""
     login = base64.b64encode(f"{options['user'] or 'guest'}:{options['password'] or 'guest'}".encode()).decode()
-    host, timeout_s = url.hostname or "", scale_limit(QUERY_TIMEOUT_S)
-    connection = http.client.HTTPConnection(host, url.port or 80, timeout=timeout_s)
+    host, tls = url.hostname or "", None
     if url.scheme == "https":
         verify = "none" if options.get("verify") == "none" else "full"
-        context = build_context({**options, "tls": True, "verify": verify, SERVER_NAME: host})
-        connection = http.client.HTTPSConnection(host, url.port or 443, timeout=timeout_s, context=context)
-    with contextlib.closing(connection):
-        connection.request("GET", url.path.rstrip("/") + path, headers={"Authorization": f"Basic {login}"})
-        response = connection.getresponse()
-        if response.status != http.client.OK:
-            raise (PermissionError if response.status in (401, 403) else OSError)(f"status {response.status}")
-        return json.loads(response.read())
+        tls = build_context({**options, "tls": True, "verify": verify, SERVER_NAME: host})
+    address = host, url.port or (443 if tls else 80)
+    answer = send_request(address, url.path.rstrip("/") + path, QUERY_TIMEOUT_S, headers={"Authorization": f"Basic {login}"}, tls=tls)
+    if answer.status != HTTPStatus.OK:
+        raise (PermissionError if answer.status in (401, 403) else OSError)(f"status {answer.status}")
+    return json.loads(answer.body)
 
 
 def _describe_existing_data(queues: ApiRecords) -> str:

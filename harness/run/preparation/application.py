@@ -7,12 +7,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import http.client
 import json
 import os
 import re
-import socket
-import threading
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote
@@ -24,7 +21,7 @@ from splitbrain.harness.clusters.services import Link, Service, choose_entry, li
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.host_headers import LOCAL_HOSTS, find_accepted_host
 from splitbrain.harness.core.openapi import Document, is_document
-from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.util.http_request import send_request
 from splitbrain.harness.core.util.proxies import WEB_PROXIES
 
 if TYPE_CHECKING:
@@ -194,27 +191,12 @@ def read_openapi_option(value: str) -> OpenApi:
 
 def _get(address: tuple[str, int], host: str, path: str, timeout_s: float) -> tuple[int, bytes]:
     """Return the status and the body, which is empty if it is too large; or 0 if no complete HTTP answer came in time."""
-    limit_s = scale_limit(timeout_s)
-    with contextlib.closing(http.client.HTTPConnection(*address, timeout=limit_s)) as connection:
-        try:
-            connection.request("GET", path, headers={"Host": host, "Accept": "application/json", "User-Agent": "splitbrain look"})
-        except (OSError, http.client.HTTPException):
-            return 0, b""
-        timer = threading.Timer(limit_s, _shut_down, [connection.sock])  # the socket's timeout does not end an answer that trickles
-        timer.start()
-        try:
-            with connection.getresponse() as response:
-                body = response.read(MAX_DOCUMENT_BYTES + 1)
-                return 0 if timer.finished.is_set() else response.status, body if len(body) <= MAX_DOCUMENT_BYTES else b""
-        except (OSError, http.client.HTTPException, ValueError):
-            return 0, b""
-        finally:
-            timer.cancel()
-
-
-def _shut_down(sock: socket.socket) -> None:
-    with contextlib.suppress(OSError):
-        sock.shutdown(socket.SHUT_RDWR)
+    headers = {"Host": host, "Accept": "application/json", "User-Agent": "splitbrain look"}
+    try:
+        status, body = send_request(address, path, timeout_s, headers=headers, max_bytes=MAX_DOCUMENT_BYTES + 1)
+    except OSError:
+        return 0, b""
+    return status, body if len(body) <= MAX_DOCUMENT_BYTES else b""
 
 
 def format_application(application: ApplicationReport) -> Iterator[str]:
