@@ -96,6 +96,14 @@ def test_an_option_that_is_declared_in_another_way_is_refused_and_not_ignored(fo
     assert "sb.Option" in refused.value.way_out
 
 
+@pytest.mark.parametrize("line", ['ranges = {"delay": (0, 9)}', 'choices = {"delay": ("1s",)}', 'times = {"delay"}'])
+def test_a_fault_that_limits_an_inherited_option_in_another_way_is_refused(folder, line):
+    (folder / "other.py").write_text(f"from splitbrain.nemeses.delay import Delay\n\nclass Slower(Delay):\n    {line}\n")
+    with pytest.raises(UsageError, match=f"Slower defines `{line.split()[0]}`") as refused:
+        load_fault_class("./other.py:Slower")
+    assert "sb.Option" in refused.value.way_out
+
+
 def test_a_checkers_untyped_option_takes_any_value_and_keeps_the_constructors_default(folder):
     spec = CheckerSpec("./rules.py")
     assert [make_checker(spec, CheckRequest(options=given)).also for given in ({}, {"also": 3}, {"also": [1]})] == [None, 3, [1]]

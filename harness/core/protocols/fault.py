@@ -28,6 +28,7 @@ from splitbrain.harness.core.protocols.points import Hit
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.readiness import await_node
 from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.util.removed_members import reject_removed_members
 from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
 
 
@@ -232,7 +233,9 @@ class Fault(FaultDefaults, Protocol):
 
 def load_fault_class(name: str) -> type[Fault]:
     """Return the fault's class, given its registered name, file or module."""
-    cls: type[Fault] = with_defaults(find("faults", name), FaultDefaults)
+    found = find("faults", name)
+    reject_removed_members(found, dict.fromkeys(("choices", "ranges", "times"), DECLARATION_HINT))
+    cls: type[Fault] = with_defaults(found, FaultDefaults)
     defaults = _get_defaults(cls)
     if getattr(cls, "params", defaults) != defaults:
         raise UsageError(f"the fault {name} has `params` that its `options` do not declare", way_out=DECLARATION_HINT)
