@@ -87,7 +87,12 @@ def parse_limit(name: str, value: str, failover_s: float = 1.0) -> float | None:
     """Return the seconds of one of the LIMITS, or None if it was not given. Raise UsageError if it is no time."""
     if (name, value) == ("max_loss", ANY_LOSS):
         return ANY_LOSS_S
-    return parse_seconds(value, failover_s, name_limit_option(name)) if value else None
+    try:
+        return parse_seconds(value, failover_s, name_limit_option(name)) if value else None
+    except UsageError as error:
+        if name == "max_loss":
+            error.way_out += f", or `{ANY_LOSS}` for no limit"
+        raise
 
 
 def check_limits(limits: Mapping[str, str]) -> None:

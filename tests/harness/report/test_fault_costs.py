@@ -66,6 +66,13 @@ def test_a_limit_that_cannot_apply_is_refused(limit, problem):
         sb.check("examples/write-skew.edn", max_outage=limit)
 
 
+@pytest.mark.parametrize("name", ["max_outage", "max_latency", "max_loss"])
+def test_only_the_hint_for_a_limit_on_losses_offers_any(name):
+    with pytest.raises(sb.UsageError) as refused:
+        sb.check("examples/write-skew.edn", **{name: "all"})
+    assert ("`any`" in str(refused.value)) == (name == "max_loss")
+
+
 @pytest.mark.parametrize(
     ("troubles", "expected"),
     [
