@@ -26,7 +26,10 @@ def format_commands() -> Iterator[str]:
     # A command names its shared options without their values, so `--compose FILE` and `--compose PROJECT` cannot both be shared.
     shared = dict(find_shared((max(option.opts, key=len), _describe_parameter(option)) for option in options).values())
     yield "# Commands"
-    yield "`splitbrain COMMAND --help` adds examples, and `run --help MODE` filters by mode. In a checkout, `./dev COMMAND` runs it."
+    yield (
+        "This page has every command and option, also those that `--help` only names. `splitbrain COMMAND --help` adds examples, and "
+        "`run --help MODE` filters by mode. In a checkout, `./dev COMMAND` runs it."
+    )
     yield "\n".join(
         f"- **{heading}**: " + ", ".join(f"[`{name}`](#{name})" for name, _ in rows) for heading, rows in groups.items() if rows
     )

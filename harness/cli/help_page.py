@@ -9,50 +9,76 @@ from __future__ import annotations
 import inspect
 import shutil
 import textwrap
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from types import SimpleNamespace
 from typing import Any
 
-from splitbrain.harness.cli.run_modes import ALL, MODES, OVERVIEW_OPTIONS, select_parameters
+from splitbrain.harness.cli.run_modes import (
+    ALL,
+    MODES,
+    OVERVIEW_OPTIONS,
+    TUNING,
+    TUNING_OPTIONS,
+    TUNING_SUMMARY,
+    is_among,
+    select_parameters,
+)
 
-EXAMPLES_HEADING = "Examples:"
+EXAMPLES_HEADING, COMMON_HEADING = "Examples:", "Common options"
 MIN_WIDTH, MAX_WIDTH = 50, 100
 MAX_NAME_WIDTH = 26  # a longer name gets a line of its own
 COMMAND_GROUPS = {
-    "Common commands": ("run", "look", "open", "show", "doctor", "demo"),
-    "Work with a running cluster": ("fault", "diff", "heal"),
+    "Test a system": ("look", "run", "show", "open", "heal"),
+    "Get started": ("demo", "doctor", "list"),
     "Find and minimize bugs": ("search", "shrink", "maelstrom"),
-    "Results and histories": ("check", "explain", "list", "serve", "convert", "schema"),
+    "Work with a running cluster": ("fault", "diff"),
+    "Histories and stored runs": ("check", "explain", "convert", "serve"),
+}
+RARE_COMMAND_GROUPS = {  # `--help` only names these
     "Experiments": ("matrix", "pacelc", "track", "spec"),
-    "Setup": ("prepare", "client-check"),
+    "Tools": ("prepare", "client-check", "schema"),
 }
 Sections = dict[str, list[tuple[str, str]]]  # heading -> (name, description) of each row
 
 
 def format_help(command: Any, context: Any) -> str:
     """Return the help page of a command or a group of commands, wrapped to the width of the terminal."""
-    tables = (_group_commands(command, context), _group_parameters(command))
-    ending = f"Run `{context.command_path} COMMAND --help` for a command's options and examples." if hasattr(command, "commands") else ""
-    return _format_page(_format_usage(command, context), command.help or "", tables, ending)
+    groups = _group_commands(command, context)
+    rare = [name for heading in RARE_COMMAND_GROUPS for name, _ in groups.pop(heading, ())]
+    endings = [f"Less often needed: {', '.join(rare)}."] if rare else []
+    if hasattr(command, "commands"):
+        endings.append(f"Run `{context.command_path} COMMAND --help` for a command's options and examples.")
+    return _format_page(_format_usage(command, context), command.help or "", (groups, _group_parameters(command)), endings)
 
 
 def format_run_help(command: Any, context: Any, mode: str) -> str:
-    """Return the help page of one mode of `run`, or of all. For any other word, return an overview that opens with the assessment."""
+    """Return the help page of one mode of `run`, of all, or of the tuning. For any other word, return an overview."""
     usage, path = _format_usage(command, context), context.command_path
     if mode == ALL:
-        return format_help(command, context)
+        return _format_run_page(command.params, context, command.help)
+    if mode == TUNING:
+        sections = _group_parameters(SimpleNamespace(params=[each for each in command.params if each.name in TUNING_OPTIONS]))
+        return _format_page(usage, TUNING_SUMMARY, [{heading: rows for heading, rows in sections.items() if heading != COMMON_HEADING}])
     if mode in MODES:
         examples = "".join(f"\n    {path} {example}" for example in MODES[mode].examples)
-        shown = SimpleNamespace(params=select_parameters(mode, command.params))
         paragraphs = [MODES[mode].summary, MODES[mode].details, f"{EXAMPLES_HEADING}{examples}"]
-        return _format_page(_format_usage(shown, context), "\n\n".join(filter(None, paragraphs)), [_group_parameters(shown)])
+        return _format_run_page(select_parameters(mode, command.params), context, "\n\n".join(filter(None, paragraphs)), MODES[mode].own)
     rows = {each.name: (_format_name(each), _describe_parameter(each)) for each in command.params}
     options = {heading: [rows[name] for name in names] for heading, names in OVERVIEW_OPTIONS.items()}
-    modes = [*((name, each.summary) for name, each in MODES.items()), (ALL, "Every option.")]
+    modes = [*((name, each.summary) for name, each in MODES.items()), (ALL, "The options of all modes.")]
     return _format_page(usage, command.help, [options, {f"Other uses and options, with `{path} --help MODE`": modes}])
 
 
-def _format_page(usage: str, docstring: str, tables: Sequence[Sections], ending: str = "") -> str:
+def _format_run_page(parameters: Sequence[Any], context: Any, docstring: str, own: Collection[str] = ()) -> str:
+    """Return a page of `run` that describes these parameters. It only names those for tuning, unless they are the mode's `own`."""
+    tuning = [each for each in parameters if each.name in TUNING_OPTIONS and not is_among(each, own)]
+    shown = SimpleNamespace(params=[each for each in parameters if each not in tuning])
+    names = ", ".join(max(each.opts, key=len) for each in tuning)
+    endings = [f"`{context.command_path} --help {TUNING}` describes {names}."] if tuning else []
+    return _format_page(_format_usage(shown, context), docstring, [_group_parameters(shown)], endings)
+
+
+def _format_page(usage: str, docstring: str, tables: Sequence[Sections], endings: Sequence[str] = ()) -> str:
     width = max(MIN_WIDTH, min(shutil.get_terminal_size().columns, MAX_WIDTH)) - 1
     description, _, examples = inspect.cleandoc(docstring).partition(EXAMPLES_HEADING)
     blocks = [usage, *(_format_paragraph(paragraph, width) for paragraph in description.strip().split("\n\n"))]
@@ -61,8 +87,7 @@ def _format_page(usage: str, docstring: str, tables: Sequence[Sections], ending:
     for sections in tables:
         name_width = min(max((len(name) for rows in sections.values() for name, _ in rows), default=0), MAX_NAME_WIDTH)
         blocks += [f"{heading}:\n{_format_rows(rows, name_width, width)}" for heading, rows in sections.items() if rows]
-    if ending:
-        blocks.append(_format_paragraph(ending, width))
+    blocks += [_format_paragraph(ending, width) for ending in endings]
     return "\n\n".join(blocks) + "\n"
 
 
@@ -89,14 +114,14 @@ def _group_commands(command: Any, context: Any) -> Sections:
     """Return the subcommands by group. Only the top level has groups."""
     commands = getattr(command, "commands", {})
     summaries = {name: " ".join(inspect.cleandoc(each.help).partition("\n\n")[0].split()) for name, each in commands.items()}
-    groups = COMMAND_GROUPS if context.parent is None else {}
+    groups = COMMAND_GROUPS | RARE_COMMAND_GROUPS if context.parent is None else {}
     sections = {heading: [(name, summaries.pop(name)) for name in names if name in summaries] for heading, names in groups.items()}
     return {**sections, "Commands": list(summaries.items())}
 
 
 def _group_parameters(command: Any) -> Sections:
     """Return the arguments, the options without a group, and then each group in the order of declaration."""
-    ungrouped = "Common options" if any(parameter.rich_help_panel for parameter in command.params) else "Options"
+    ungrouped = COMMON_HEADING if any(parameter.rich_help_panel for parameter in command.params) else "Options"
     sections: Sections = {"Arguments": [], ungrouped: []}
     for parameter in command.params:
         heading = "Arguments" if parameter.param_type_name == "argument" else parameter.rich_help_panel or ungrouped

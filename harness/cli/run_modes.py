@@ -12,8 +12,15 @@ OVERVIEW_OPTIONS = {  # heading -> the parameters that plain `--help` has under 
     "Usual options": ("compose", "via", "max_outage", "max_loss", "apply", "accept", "nemesis"),
     "Other tests": ("target", "schedule", "time_limit", "workload"),
 }
-ALL = "all"
+ALL, TUNING = "all", "tuning"
+TUNING_SUMMARY = "Timeouts, limits and other settings that few runs need."
+TUNING_OPTIONS = {  # never a consent: users must see what they can agree to
+    *("concurrency", "op_timeout", "healthy", "final_wait", "interval", "jobs", "exhaustive", "shard"),
+    *("timeout", "memory", "max_connections", "max_traffic"),
+    *("project_directory", "agent_image", "agent_namespace", "ssh_user", "ssh_key", "ssh_jump", "no_html"),
+}
 _ATTACHED = {"service", "label", "keep_data", "client", "isolation_table", "yes", "yes_outside"}
+_OF_APPLICATIONS = {"trial", "exhaustive"}
 _STARTED = {"nodes", "cluster", "keep"}
 _BY_URL = {"urls", "max_connections", "max_traffic", "keep_data", "isolation_table", "yes"}
 
@@ -35,11 +42,14 @@ MODES = {
         f"Each of these failures is played alone, the first only with --apply: {', '.join(list_failure_names())}.",
     ),
     "recording": Mode(
-        "Test an application with the requests of its own tests.", ("compose.yaml -- pytest tests/e2e", "compose.yaml --record")
+        "Test an application with the requests of its own tests.",
+        ("compose.yaml -- pytest tests/e2e", "compose.yaml --record"),
+        {*_OF_APPLICATIONS, RECORDING},
     ),
     "scenarios": Mode(
         "Test an application with the requests in a file.",
         ("shop.toml --compose compose.yaml", "shop.toml --context kind-dev --namespace shop --trial checkout"),
+        _OF_APPLICATIONS,
     ),
     "containers": Mode(
         "Test a database that is running in Docker.",
@@ -64,5 +74,10 @@ def select_parameters(mode: str, parameters: Sequence[Any]) -> list[Any]:
 
     if names := {"recording": APPLICABLE_OPTIONS, "scenarios": OPTIONS}.get(mode):  # these two refuse all others
         return [each for each in parameters if each.name in names]
-    foreign = {RECORDING, "trial", "exhaustive"}.union(*(each.own for each in MODES.values())).difference(MODES[mode].own)
-    return [each for each in parameters if foreign.isdisjoint((each.name, each.rich_help_panel))]
+    foreign = {name for each in MODES.values() for name in each.own}.difference(MODES[mode].own)
+    return [each for each in parameters if not is_among(each, foreign)]
+
+
+def is_among(parameter: Any, names: Collection[str]) -> bool:
+    """Return whether these names have the parameter or its group."""
+    return parameter.name in names or parameter.rich_help_panel in names

@@ -9,9 +9,9 @@ import pytest
 import typer
 
 from splitbrain.harness.cli.app import app
-from splitbrain.harness.cli.help_page import COMMAND_GROUPS
+from splitbrain.harness.cli.help_page import COMMAND_GROUPS, RARE_COMMAND_GROUPS
 from splitbrain.harness.cli.main import GROUP_MODULES, build_app, main
-from splitbrain.harness.cli.run_modes import MODES
+from splitbrain.harness.cli.run_modes import MODES, TUNING_OPTIONS
 from splitbrain.harness.core.errors import UsageError, format_error, strip_error_prefix
 from splitbrain.harness.core.failures import list_failure_names
 
@@ -69,13 +69,15 @@ def test_help_is_plain_text_within_80_columns_and_lists_every_option(read_help, 
     assert text.isascii() and "\x1b" not in text and "None" not in text
     assert [line for line in text.splitlines() if len(line) >= 80 or line != line.rstrip()] == []
     options = [name for parameter in COMMANDS[path].params if parameter.param_type_name == "option" for name in parameter.opts]
-    assert set(options) <= set(text.replace(",", " ").split())
+    assert set(options) <= set(re.findall(r"[\w-]+", text))
 
 
 def test_every_command_is_in_one_group_with_a_one_line_summary(read_help):
     grouped = [name for names in COMMAND_GROUPS.values() for name in names]
-    assert sorted(grouped) == sorted(ROOT.commands)
-    listing = read_help("").partition("Common commands:\n")[2].partition("Options:")[0]
+    rare = [name for names in RARE_COMMAND_GROUPS.values() for name in names]
+    assert sorted(grouped + rare) == sorted(ROOT.commands)
+    listing, _, ending = read_help("").partition(f"{next(iter(COMMAND_GROUPS))}:\n")[2].partition("Options:")
+    assert set(rare) <= set(re.findall(r"[\w-]+", ending))
     assert [line.split()[0] for line in listing.splitlines() if line.startswith(" ")] == grouped
 
 
@@ -107,9 +109,29 @@ def test_the_page_on_copies_names_every_declared_failure(read_help):
     assert set(list_failure_names()) <= set(re.findall(r"[\w-]+", read_help("run", "copy")))
 
 
+def list_described(text):
+    return set(re.findall(r"^  (?:-\w, )?(-[\w-]+)", text, re.MULTILINE))
+
+
+def test_each_option_of_run_is_described_either_with_the_tuning_or_with_the_rest(read_help):
+    tuning, rest = (list_described(read_help("run", page)) for page in ("tuning", "all"))
+    options = {max(each.opts, key=len) for each in COMMANDS["run"].params if each.param_type_name == "option"}
+    assert tuning | rest == options | {"--help"} and not tuning & rest
+    assert len(tuning) == len(TUNING_OPTIONS)
+    assert {"--yes", "--yes-outside", "--allow", "--allow-code", "--allow-commands", "--restore", "--ssh-accept-new"} <= rest
+
+
+@pytest.mark.parametrize(("mode", "option"), [("ssh", "--ssh-key"), ("url", "--max-traffic"), ("recording", "--shard")])
+def test_a_mode_describes_its_own_tuning_and_only_names_the_general_one(read_help, mode, option):
+    text = read_help("run", mode)
+    assert option in list_described(text)
+    assert "--no-html" in text and "--no-html" not in list_described(text)
+
+
 def test_each_option_of_run_is_on_the_page_of_a_mode(read_help):
-    shown = {mode: set(re.findall(r"^  (?:-\w, )?(-[\w-]+)", read_help("run", mode), re.MULTILINE)) for mode in (*MODES, "all")}
-    assert set().union(*(shown[mode] for mode in MODES)) == shown["all"]
+    shown = {mode: list_described(read_help("run", mode)) for mode in (*MODES, "all", "tuning")}
+    named = {option for mode in MODES for option in re.findall(r"--[\w-]+", read_help("run", mode).partition("--help tuning")[2])}
+    assert named.union(*(shown[mode] for mode in MODES)) == shown["all"] | shown["tuning"]
     for name, mode in MODES.items():
         assert set(re.findall(r"--\w[\w-]*", " ".join(mode.examples))) <= shown[name]
     for option, modes in {"--restore": {"recording"}, "--nodes": {"start", "ssh"}, "--context": {"pods", "scenarios"}}.items():
