@@ -27,7 +27,7 @@ Each name is imported when it is first used, so importing this package is fast.
 from __future__ import annotations
 
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
     from splitbrain.checkers.acts import Act as Act
@@ -78,6 +78,9 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.promise import TRANSACTIONS as TRANSACTIONS
     from splitbrain.harness.core.protocols.promise import Promise as Promise
     from splitbrain.harness.core.protocols.shards import Shard as Shard
+    from splitbrain.harness.core.protocols.site import Access as Access
+    from splitbrain.harness.core.protocols.site import Node as Node
+    from splitbrain.harness.core.protocols.site import Site as Site
     from splitbrain.harness.core.protocols.snapshots import SnapshotLogs as SnapshotLogs
     from splitbrain.harness.core.protocols.status import Holds as Holds
     from splitbrain.harness.core.protocols.status import HoldsOverTime as HoldsOverTime
@@ -86,12 +89,9 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.status import OneVotePerTerm as OneVotePerTerm
     from splitbrain.harness.core.protocols.status import SameStateAtIndex as SameStateAtIndex
     from splitbrain.harness.core.protocols.status import StatusInvariant as StatusInvariant
-    from splitbrain.harness.core.protocols.target import Access as Access
     from splitbrain.harness.core.protocols.target import Membership as Membership
-    from splitbrain.harness.core.protocols.target import Node as Node
     from splitbrain.harness.core.protocols.target import Recipe as Recipe
     from splitbrain.harness.core.protocols.target import Service as Service
-    from splitbrain.harness.core.protocols.target import Site as Site
     from splitbrain.harness.core.protocols.target import Target as Target
     from splitbrain.harness.core.protocols.target import Wheel as Wheel
     from splitbrain.harness.core.protocols.target_records import Limitations as Limitations
@@ -120,106 +120,214 @@ if TYPE_CHECKING:
     from splitbrain.workloads.final_reads import insist as insist
     from splitbrain.workloads.final_reads import on_every_node as on_every_node
 
-_HOME = {
-    "Access": "splitbrain.harness.core.protocols.target",
-    "Act": "splitbrain.checkers.acts",
-    "Anomaly": "splitbrain.harness.core.verdict",
-    "CheckContext": "splitbrain.harness.check.interface.protocol",
-    "Checker": "splitbrain.harness.check.interface.protocol",
-    "CheckerSpec": "splitbrain.harness.check.interface.protocol",
-    "Client": "splitbrain.harness.core.protocols.capabilities",
-    "ClockChange": "splitbrain.harness.core.protocols.fault_backend",
-    "Compacted": "splitbrain.harness.core.errors",
-    "Completion": "splitbrain.harness.core.protocols.workload",
-    "Consequence": "splitbrain.harness.core.protocols.consequences",
-    "Impact": "splitbrain.harness.core.protocols.impact",
-    "Container": "splitbrain.harness.core.protocols.containers",
-    "Definite": "splitbrain.harness.core.errors",
-    "Embedded": "splitbrain.targets.embedded",
-    "ErrorTable": "splitbrain.harness.core.protocols.capabilities",
-    "Failover": "splitbrain.harness.core.protocols.conditions",
-    "Fault": "splitbrain.harness.core.protocols.fault",
-    "FaultPlane": "splitbrain.harness.core.protocols.fault_backend",
-    "FinalRead": "splitbrain.harness.core.protocols.conditions",
-    "Format": "splitbrain.harness.history.format",
-    "FullDiskActions": "splitbrain.harness.core.protocols.full_disk",
-    "History": "splitbrain.harness.history.history",
-    "Holds": "splitbrain.harness.core.protocols.status",
-    "HoldsOverTime": "splitbrain.harness.core.protocols.status",
-    "Indefinite": "splitbrain.harness.core.errors",
-    "Instance": "splitbrain.harness.core.protocols.containers",
-    "Interruption": "splitbrain.harness.core.protocols.conditions",
-    "Invariant": "splitbrain.checkers.invariant",
-    "Judged": "splitbrain.harness.testing.calls",
-    "UnsweptAction": "splitbrain.harness.core.protocols.maintenance",
-    "Limitations": "splitbrain.harness.core.protocols.target_records",
-    "SettingsReport": "splitbrain.harness.core.protocols.target_records",
-    "Membership": "splitbrain.harness.core.protocols.target",
-    "Model": "splitbrain.harness.check.interface.protocol",
-    "NeverDecreases": "splitbrain.harness.core.protocols.status",
-    "Node": "splitbrain.harness.core.protocols.target",
-    "OBJECTS": "splitbrain.harness.core.protocols.promise",
-    "OneLeaderPerTerm": "splitbrain.harness.core.protocols.status",
-    "OneVotePerTerm": "splitbrain.harness.core.protocols.status",
-    "NotLeader": "splitbrain.harness.core.errors",
-    "Op": "splitbrain.harness.core.op",
-    "Option": "splitbrain.harness.core.options",
-    "Outcome": "splitbrain.harness.core.protocols.fault",
-    "Overlap": "splitbrain.harness.core.protocols.conditions",
-    "Panel": "splitbrain.harness.report.panel",
-    "Progress": "splitbrain.harness.core.protocols.conditions",
-    "Promise": "splitbrain.harness.core.protocols.promise",
-    "ReadAfterWrite": "splitbrain.harness.core.protocols.conditions",
-    "Recipe": "splitbrain.harness.core.protocols.target",
-    "Recycling": "splitbrain.harness.core.protocols.log_recycling",
-    "Recovery": "splitbrain.harness.core.protocols.conditions",
-    "Require": "splitbrain.harness.check.interface.protocol",
-    "Result": "splitbrain.harness.core.protocols.capabilities",
-    "Risk": "splitbrain.harness.core.fixes",
-    "RunData": "splitbrain.harness.report.panel",
-    "RunFaults": "splitbrain.harness.check.timeline.causes",
-    "Timeline": "splitbrain.harness.check.timeline.timeline",
-    "SameStateAtIndex": "splitbrain.harness.core.protocols.status",
-    "Scenario": "splitbrain.harness.scenarios.scenario",
-    "Seen": "splitbrain.harness.history.seen",
-    "Server": "splitbrain.harness.core.urls",
-    "Service": "splitbrain.harness.core.protocols.target",
-    "SetupError": "splitbrain.harness.core.errors",
-    "Shard": "splitbrain.harness.core.protocols.shards",
-    "Site": "splitbrain.harness.core.protocols.target",
-    "SnapshotLogs": "splitbrain.harness.core.protocols.snapshots",
-    "StatusInvariant": "splitbrain.harness.core.protocols.status",
-    "Survey": "splitbrain.harness.core.protocols.containers",
-    "TRANSACTIONS": "splitbrain.harness.core.protocols.promise",
-    "Target": "splitbrain.harness.core.protocols.target",
-    "Trial": "splitbrain.harness.scenarios.scenario",
-    "Unsupported": "splitbrain.harness.core.errors",
-    "Url": "splitbrain.harness.core.urls",
-    "UsageError": "splitbrain.harness.core.errors",
-    "Verdict": "splitbrain.harness.core.verdict",
-    "View": "splitbrain.harness.core.protocols.fault",
-    "Wheel": "splitbrain.harness.core.protocols.target",
-    "Workload": "splitbrain.harness.core.protocols.workload",
-    "WorkloadContext": "splitbrain.harness.core.protocols.workload",
-    "capabilities": "splitbrain.harness.core.protocols.capabilities",
-    "check": "splitbrain.harness.testing.calls",
-    "generators": "splitbrain.harness.core.generators",
-    "insist": "splitbrain.workloads.final_reads",
-    "on_every_node": "splitbrain.workloads.final_reads",
-    "proved": "splitbrain.nemeses.shared.outcomes",
-    "run": "splitbrain.harness.testing.calls",
-    "run_scenarios": "splitbrain.harness.testing.scenarios",
-    "undone": "splitbrain.nemeses.shared.outcomes",
+
+class _Export(NamedTuple):
+    """An exported name: the module that defines it, its public members, and its other members without a leading underscore."""
+
+    module: str
+    members: str = ""
+    internal: str = ""
+
+
+# This list decides what is public. The reference is generated from it, and a test compares it with the code. A member is listed with the
+# first exported class that has it. The imports above repeat the names for type checkers and editors.
+_EXPORTS = {
+    "Access": _Export(
+        "splitbrain.harness.core.protocols.site",
+        "node site options timeout_s session workload_options endpoint named_endpoint connection_options",
+    ),
+    "Act": _Export("splitbrain.checkers.acts", "f process node outcome call ret asked given ext began ended ok ops place"),
+    "Anomaly": _Export(
+        "splitbrain.harness.core.verdict",
+        "type message ops kind key rules_out witness faults all_down wrote rests_on failed allowed sql part",
+    ),
+    "capabilities": _Export(
+        "splitbrain.harness.core.protocols.capabilities",
+        "Register CasRegister Transactions RegisterTransactions OpenTransaction InteractiveTransactions Bank PredicateInserts Set "
+        "RemovableSet ElementSet Queue AckQueue Stack PriorityQueue Counter Increments Lock LeasedLock GuardedLock Log TransactionalLog "
+        "Watch WatchedKeys UniqueIds Echo Orders Replica ReplicatedRegister Directed methods missing own_name client_of is_blocking",
+    ),
+    "check": _Export("splitbrain.harness.testing.calls"),
+    "CheckContext": _Export(
+        "splitbrain.harness.check.interface.protocol",
+        "expected nodes phases requires faults events is_run require_faults logs is_printed read_only max_outage statuses assertions "
+        "service_lines max_latency max_loss get_timeline servers unfinished",
+    ),
+    "Checker": _Export("splitbrain.harness.check.interface.protocol", "name check"),
+    "CheckerSpec": _Export("splitbrain.harness.core.protocols.checker_spec", "name options informs"),
+    "Client": _Export("splitbrain.harness.core.protocols.capabilities", "errors open close"),
+    "ClockChange": _Export("splitbrain.harness.core.protocols.fault_backend", "offset_ns rate strobe_ns strobe_period_ns real"),
+    "Compacted": _Export("splitbrain.harness.core.errors", "after"),
+    "Completion": _Export("splitbrain.harness.core.protocols.workload", "type value error ext"),
+    "Consequence": _Export(
+        "splitbrain.harness.core.protocols.consequences",
+        "ENDS_PROCESS DROPS_UNSYNCED ISOLATES_NODE CUTS_CLIENTS SKEWS_CLOCK DAMAGES_FILES REPLACES_NODE UNKNOWN",
+    ),
+    "Container": _Export(
+        "splitbrain.harness.core.protocols.containers",
+        "name service image command processes ports env files networks volumes state health has_restart_policy no_restart on_restart "
+        "sidecars logs started calls host_names data_folders hides_files names_data_by_host mounts mount_sources health_watcher "
+        "memory_limit has_fixed_address secrets open_data_files process words filled split",
+        internal="generated_host_name host_places uninspected_sharers database_files",
+    ),
+    "Definite": _Export("splitbrain.harness.core.errors", "ext"),
+    "Embedded": _Export("splitbrain.targets.embedded", "choose_sweep_load classify_op count_spare_bytes pad_next_write describe_load"),
+    "ErrorTable": _Export("splitbrain.harness.core.protocols.capabilities", "definite"),
+    "Failover": _Export("splitbrain.harness.core.protocols.conditions", "own essential hint"),
+    "Fault": _Export(
+        "splitbrain.harness.core.protocols.fault",
+        "name effect title options params draw inject heal consequences impact provokes instant long everywhere of_clients sides fails "
+        "extra_heal_s needs nonsense count_extra_seconds in_turn get_impact",
+    ),
+    "FaultPlane": _Export(
+        "splitbrain.harness.core.protocols.fault_backend",
+        "points mechanisms cut pause kill stop owe start skew shape flap reset dns limit disk fail_call settle_disks undo heal traces",
+    ),
+    "FinalRead": _Export("splitbrain.harness.core.protocols.conditions", "f essential hint"),
+    "Format": _Export("splitbrain.harness.history.format", "title recognises operations read"),
+    "FullDiskActions": _Export("splitbrain.harness.core.protocols.full_disk", "press resume age save"),
+    "generators": _Export(
+        "splitbrain.harness.core.generators",
+        "Chain Drawn Fn Once Repeat lift OnUpdate cycle cycle_times delay filter_ops limit log once process_limit sleep stagger "
+        "time_limit until_ok any_of f_map flip_flop map_ops mix shortest_any weighted Context Generator concurrent_keys sequential_keys "
+        "Dice clients each_process each_thread is_client is_nemesis nemesis on_threads phases reserve synchronize repeat",
+    ),
+    "History": _Export(
+        "splitbrain.harness.history.history",
+        "ops header notes txns table columns operations outline where is_decoded of_nemesis note_interpretation replace_ops by_sessions "
+        "calls",
+        internal="interpretations is_printed route shared",
+    ),
+    "Holds": _Export("splitbrain.harness.core.protocols.status"),
+    "HoldsOverTime": _Export("splitbrain.harness.core.protocols.status"),
+    "Impact": _Export(
+        "splitbrain.harness.core.protocols.impact",
+        "state crashes may_crash disconnects disk is_staggered runs_command is_unknown silences cuts_power may_lose_data",
+    ),
+    "Indefinite": _Export("splitbrain.harness.core.errors", "ext"),
+    "insist": _Export("splitbrain.workloads.final_reads"),
+    "Instance": _Export(
+        "splitbrain.harness.core.protocols.containers",
+        "system role serves version ports options addresses helpers logs failover_s host_names keeps_connections syncs member_id settings "
+        "is_shared early_exits memory_limit logins",
+    ),
+    "Interruption": _Export("splitbrain.harness.core.protocols.conditions", "essential hint"),
+    "Invariant": _Export("splitbrain.checkers.invariant", "name anomalies broken unseen facts at_end check"),
+    "Judged": _Export("splitbrain.harness.testing.calls", "unknown valid results folder"),
+    "Limitations": _Export("splitbrain.harness.core.protocols.target_records", "write_loss manual_restart no_recycling"),
+    "Membership": _Export("splitbrain.harness.core.protocols.target", "view leave join"),
+    "Model": _Export(
+        "splitbrain.harness.check.interface.protocol",
+        "consistency checkers by_sessions of_sessions own words reads fits never_guessed reads_alone takes_models rivals stricter instead "
+        "specs",
+    ),
+    "NeverDecreases": _Export("splitbrain.harness.core.protocols.status"),
+    "Node": _Export("splitbrain.harness.core.protocols.site", "name index role label also instance port own_ports"),
+    "NotLeader": _Export("splitbrain.harness.core.errors"),
+    "OBJECTS": _Export("splitbrain.harness.core.protocols.promise"),
+    "on_every_node": _Export("splitbrain.workloads.final_reads"),
+    "OneLeaderPerTerm": _Export("splitbrain.harness.core.protocols.status"),
+    "OneVotePerTerm": _Export("splitbrain.harness.core.protocols.status"),
+    "Op": _Export("splitbrain.harness.core.op", "index time process type f value error node ext is_client"),
+    "Option": _Export(
+        "splitbrain.harness.core.options",
+        "default doc choices kind secret is_load bounds is_time follows_project value_type read check shape describe format_default",
+    ),
+    "Outcome": _Export("splitbrain.harness.core.protocols.fault", "result why evidence op_type"),
+    "Overlap": _Export("splitbrain.harness.core.protocols.conditions", "first second keys essential hint"),
+    "Panel": _Export("splitbrain.harness.report.panel", "title short full after plot unit"),
+    "Progress": _Export("splitbrain.harness.core.protocols.conditions", "essential hint"),
+    "Promise": _Export(
+        "splitbrain.harness.core.protocols.promise",
+        "of model source says when waived overwrites loses_writes ends_at_failover subjects applies format_condition",
+    ),
+    "proved": _Export("splitbrain.nemeses.shared.outcomes"),
+    "ReadAfterWrite": _Export("splitbrain.harness.core.protocols.conditions", "writes reads keys under_load essential hint"),
+    "Recipe": _Export("splitbrain.harness.core.protocols.target", "apt wheels files python binaries base packages conda image"),
+    "Recovery": _Export("splitbrain.harness.core.protocols.conditions", "essential hint"),
+    "Recycling": _Export("splitbrain.harness.core.protocols.log_recycling", "held_by symptom risk"),
+    "Require": _Export("splitbrain.harness.core.protocols.checker_spec", "f where min_ok per_node"),
+    "Result": _Export("splitbrain.harness.core.protocols.capabilities", "value ext"),
+    "Risk": _Export("splitbrain.harness.core.fixes", "mechanisms says action options cost change"),
+    "run": _Export("splitbrain.harness.testing.calls"),
+    "run_scenarios": _Export("splitbrain.harness.testing.scenarios"),
+    "RunData": _Export("splitbrain.harness.report.panel", "results events folder"),
+    "RunFaults": _Export("splitbrain.harness.check.timeline.causes", "around", internal="intervals"),
+    "SameStateAtIndex": _Export("splitbrain.harness.core.protocols.status"),
+    "Scenario": _Export("splitbrain.harness.scenarios.scenario", "name do given see rule within headers ignore accept"),
+    "Seen": _Export(
+        "splitbrain.harness.history.seen",
+        "history clients fs values answers found written changes writes_micro_ops micro_op keyed_txns versioned adds counts",
+    ),
+    "Server": _Export("splitbrain.harness.core.urls", "host port options socket unapplied label socket_address is_loopback"),
+    "Service": _Export("splitbrain.harness.core.protocols.target", "argv env files user"),
+    "SettingsReport": _Export("splitbrain.harness.core.protocols.target_records", "caveats assumptions overrides"),
+    "SetupError": _Export("splitbrain.harness.core.errors", "exit_code seen left way_out"),
+    "Shard": _Export("splitbrain.harness.core.protocols.shards", "nodes key"),
+    "Site": _Export("splitbrain.harness.core.protocols.site", "nodes options run_id address listen endpoint data conf program file"),
+    "SnapshotLogs": _Export("splitbrain.harness.core.protocols.snapshots", "taken installed taken_hint installed_hint"),
+    "StatusInvariant": _Export("splitbrain.harness.core.protocols.status", "rule test"),
+    "Survey": _Export(
+        "splitbrain.harness.core.protocols.containers",
+        "roles versions failover_s holds losing trouble workload faults schedule warnings unsafe way_out reaches hidden risk "
+        "free_connections connections_per_client endangered_by safe_on_copy unsuitable fails_over may_be_starting manager absent_members "
+        "data_folders cache without_data controller coordination replicas without_replica",
+        internal="data_paths stored_hosts retry_s is_retrying",
+    ),
+    "Target": _Export(
+        "splitbrain.harness.core.protocols.target",
+        "name title options workloads workload_options ports failover_s elections settle_s retry_s majority_outage_s identical_replicas "
+        "replicas_catch_up passive_reads is_current_when_ready routes_to_leaders min_nodes spread versions levels promises url_schemes "
+        "planned_load shards reforms opt access recipe node_names service role serves holds_data recognise read_url list_writes "
+        "list_statements find_runs keeps_idle_connection check_login survey preflight form_cluster set_up tidy judges client_class client "
+        "ready in_sync primaries snapshot_logs node_status status_invariants figures holders at version membership maintenance "
+        "recycle_log full_disk_actions read_clock unpromised limitations settings read_settings read_server_risks read_client_risks "
+        "read_standing_risks report_settings promise model",
+        internal="run_facts",
+    ),
+    "Timeline": _Export(
+        "splitbrain.harness.check.timeline.timeline",
+        "roles serving history events is_built_from warm node_count faults plays all_down suspects list_all_down polls terms failovers "
+        "failover_times overlaps may_hide_failovers list_primaries_at find_deposed list_hit_primaries absences states get_state "
+        "list_absences find_last_rejoin",
+    ),
+    "TRANSACTIONS": _Export("splitbrain.harness.core.protocols.promise"),
+    "Trial": _Export("splitbrain.harness.scenarios.scenario", "unique address url", internal="values"),
+    "undone": _Export("splitbrain.nemeses.shared.outcomes"),
+    "Unsupported": _Export("splitbrain.harness.core.errors"),
+    "UnsweptAction": _Export("splitbrain.harness.core.protocols.maintenance", "action"),
+    "Url": _Export(
+        "splitbrain.harness.core.urls", "scheme user password hosts path parameters has_password driver check_parameters select_parameters"
+    ),
+    "UsageError": _Export("splitbrain.harness.core.errors", "exit_code seen left way_out"),
+    "Verdict": _Export(
+        "splitbrain.harness.core.verdict",
+        "valid reason anomalies counts not_models holds facts broken at_end reasons unknown from_error list_reasons set_reasons",
+    ),
+    "View": _Export(
+        "splitbrain.harness.core.protocols.fault",
+        "nodes roles primaries rng failover_s struck running together linkless apart cluster backends hit claim_ranks poll_problem "
+        "stopped logs spared controllers proxies of",
+    ),
+    "Wheel": _Export("splitbrain.harness.core.protocols.target", "requirement binaries"),
+    "Workload": _Export(
+        "splitbrain.harness.core.protocols.workload",
+        "name title options read_only streams grows model may_reconnect keeps_processes sparse_prefix has_readers context needs "
+        "list_planned_keys load final estimate_final_s apply complete judges requires conditions",
+    ),
+    "WorkloadContext": _Export(
+        "splitbrain.harness.core.protocols.workload", "nodes concurrency prefix options consistency seed shard_keys is_promised may_remove"
+    ),
 }
 _MODULES = ("capabilities", "generators")
 
-__all__ = sorted(_HOME)  # noqa: PLE0605 (a list of literals is not possible here: one table is the decision)
+__all__ = sorted(_EXPORTS)  # noqa: PLE0605
 
 
 def __getattr__(name: str) -> Any:
-    if name not in _HOME:
+    if name not in _EXPORTS:
         raise AttributeError(f"splitbrain has no public name {name!r}; it has {', '.join(__all__)}")
-    module = import_module(_HOME[name])
+    module = import_module(_EXPORTS[name].module)
     return module if name in _MODULES else getattr(module, name)
 
 

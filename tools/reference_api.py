@@ -1,4 +1,7 @@
-"""Formats the names that `splitbrain` exports. Signatures come from the source text, so they are the same in every Python version."""
+"""Formats the names and members that `splitbrain` lists as public.
+
+Signatures come from the source text, so they are the same in every Python version.
+"""
 
 from __future__ import annotations
 
@@ -6,13 +9,12 @@ import ast
 import copy
 import inspect
 import re
-import sys
 import textwrap
-from collections.abc import Iterable, Iterator
-from functools import cache
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 import splitbrain
+from tools.public_members import find_members, parse_module
 from tools.reference_markdown import escape, format_docstring
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
@@ -26,43 +28,44 @@ def format_python_api() -> Iterator[str]:
     yield format_docstring(splitbrain.__doc__)
     yield (
         "See [Extending](../extending/index.md) for examples, and [Stability](stability.md) for what may change. A class is shown with its "
-        "fields and their defaults, and without what it inherits or overrides. The source has the type of every argument and field."
+        "fields and their defaults, and without what it inherits or overrides. A member that is not on this page is not public. "
+        "The source has the type of every argument and field."
     )
     for name in sorted(splitbrain.__all__, key=str.lower):
-        value = getattr(splitbrain, name)
         yield f"## {name}"
-        if inspect.ismodule(value):
-            yield from _format_module(value)
-        elif inspect.isclass(value) or inspect.isfunction(value):
-            yield from _format_definition(value)
-        else:
-            yield f"`{name} = {value!r}`"
+        yield from _format_export(name)
 
 
-@cache
-def _parse_module(name: str) -> ast.Module:
-    return ast.parse(inspect.getsource(sys.modules[name]))
+def _format_export(name: str) -> Iterator[str]:
+    """Yield the section on an exported name. Public members that its own source does not describe are named at the end."""
+    value, members = getattr(splitbrain, name), splitbrain._EXPORTS[name].members.split()
+    if inspect.ismodule(value):
+        blocks = list(_format_module(value, members))
+    elif inspect.isclass(value) or inspect.isfunction(value):
+        blocks = list(_format_definition(value, members))
+    else:
+        blocks = [f"`{name} = {value!r}`"]
+    yield from blocks
+    words = set(re.findall(r"\w+", " ".join(blocks)))
+    if others := [member for member in members if member not in words]:
+        yield f"Other members: `{', '.join(others)}`."
 
 
 def _find_definition(value: Any) -> ast.stmt:
     """Return the statement that defines a class or function, or the assignment that creates it."""
-    for node in reversed(_parse_module(value.__module__).body):  # the last of several overloads is the implementation
+    for node in reversed(parse_module(value.__module__).body):  # the last of several overloads is the implementation
         names = [node.name] if isinstance(node, Function | ast.ClassDef) else map(ast.unparse, getattr(node, "targets", ()))
         if value.__name__ in names:
             return node
     raise LookupError(f"{value.__module__} does not define {value.__name__} at its top level")
 
 
-def _format_module(module: Any) -> Iterator[str]:
+def _format_module(module: Any, members: Collection[str]) -> Iterator[str]:
     """Yield a module's docstring, and a list with one item for each class and function."""
     yield format_docstring(module.__doc__)
-    items = []
-    for name, member in sorted(vars(module).items(), key=lambda item: (inspect.isfunction(item[1]), item[0].lower())):
-        if name.startswith("_") or name in splitbrain.__all__ or not (inspect.isclass(member) or inspect.isfunction(member)):
-            continue
-        if member.__module__.startswith(module.__name__):
-            items.append(_format_item(_format_definition(member)))
-    yield "\n\n".join(items)
+    names = sorted(members, key=lambda name: (inspect.isfunction(getattr(module, name)), name.lower()))
+    definitions = [getattr(module, name) for name in names]
+    yield "\n\n".join(_format_item(_format_definition(each, find_members(each))) for each in definitions)
 
 
 def _format_item(blocks: Iterable[str]) -> str:
@@ -75,32 +78,32 @@ def _format_item(blocks: Iterable[str]) -> str:
     return text
 
 
-def _format_definition(value: Any) -> Iterator[str]:
+def _format_definition(value: Any, members: Collection[str]) -> Iterator[str]:
     node = _find_definition(value)
     if isinstance(node, Function):
         yield f"`{_format_signature(node)}`" + ("" if node.name in splitbrain.__all__ else ":")
         yield format_docstring(ast.get_docstring(node))
     elif isinstance(node, ast.ClassDef):
-        yield from _format_class(value, node)
+        yield from _format_class(value, node, members)
     else:
         yield f"`{ast.unparse(node)}`"
 
 
-def _format_class(cls: type, node: ast.ClassDef) -> Iterator[str]:
+def _format_class(cls: type, node: ast.ClassDef, members: Collection[str]) -> Iterator[str]:
     """Yield a class's bases, constructor and fields, its docstring, and its methods. Those without a docstring share a line."""
     public_bases = [base for base in cls.__mro__[1:] if base.__name__ in splitbrain.__all__ or base.__name__ == "Generator"]
     inherited = {name for base in public_bases for name in [*dir(base), *inspect.get_annotations(base)]}
     bases = [base for base in map(ast.unparse, node.bases) if base not in IMPLEMENTATION_BASES and not base.startswith("_")]
-    docstring = ast.get_docstring(node) or ""
+    docstring = _omit_descriptions(ast.get_docstring(node) or "", set(find_members(cls)).difference(members))
     described = {name for names in DESCRIBED_NAMES.findall(docstring) for name in names.split(", ")}
     fields = [
         _format_field(item, described)
         for item in node.body
-        if isinstance(item, ast.AnnAssign) and not (name := ast.unparse(item.target)).startswith("_") and name not in inherited
+        if isinstance(item, ast.AnnAssign) and (name := ast.unparse(item.target)) in members and name not in inherited
     ]
     methods: dict[str, Function] = {}
     for item in node.body:
-        if isinstance(item, Function) and (item.name == "__init__" or not (item.name.startswith("_") or item.name in inherited)):
+        if isinstance(item, Function) and (item.name == "__init__" or (item.name in members and item.name not in inherited)):
             methods.setdefault(item.name, item)  # a property's setter comes after its getter
     constructor = methods.pop("__init__", None)
     needs_name = constructor or bases or node.name not in splitbrain.__all__  # otherwise the heading says it
@@ -115,6 +118,13 @@ def _format_class(cls: type, node: ast.ClassDef) -> Iterator[str]:
     if documented := [f"- {signature}: {escape(text)}" for signature, text in texts.items() if text]:
         yield from (["Members:"] if described and not bare else [])  # keeps them apart from the list of fields
         yield "\n".join(documented)
+
+
+def _omit_descriptions(docstring: str, names: Iterable[str]) -> str:
+    """Return a docstring without the labelled lines on these fields, and without the indented lines that continue them."""
+    for name in names:
+        docstring = re.sub(rf"^{name} {{2,}}.*\n?(?: +\S.*\n?)*", "", docstring, flags=re.MULTILINE)
+    return docstring
 
 
 def _format_field(field: ast.AnnAssign, described: set[str]) -> str:

@@ -1,6 +1,5 @@
 """The generated reference is current and complete, and its Markdown shows texts as they are."""
 
-import inspect
 import re
 
 import markdown
@@ -57,21 +56,12 @@ def test_every_exported_name_has_a_section():
     assert list_headings("python-api.md") == set(splitbrain.__all__)
 
 
-def test_every_public_member_is_listed():
+def test_every_public_member_is_listed_and_no_internal_one():
     sections = read_sections("python-api.md")
-    for name in splitbrain.__all__:
-        value = getattr(splitbrain, name)
-        if inspect.ismodule(value):
-            members = [member for member, each in vars(value).items() if getattr(each, "__module__", "").startswith(value.__name__)]
-            members = [member for member in members if member not in splitbrain.__all__]  # those have their own sections
-            members = [member for member in members if inspect.isclass(vars(value)[member]) or inspect.isfunction(vars(value)[member])]
-        elif inspect.isclass(value):
-            methods = [member for member, each in vars(value).items() if inspect.isfunction(each) or isinstance(each, property)]
-            members = [*inspect.get_annotations(value), *methods]
-        else:
-            continue
-        text = sections[name] + "".join(sections.get(base.__name__, "") for base in getattr(value, "__mro__", ())[1:])
-        assert [member for member in members if not member.startswith("_") and not re.search(rf"\b{member}\b", text)] == [], name
+    for name, export in splitbrain._EXPORTS.items():
+        assert [member for member in export.members.split() if not re.search(rf"\b{member}\b", sections[name])] == [], name
+        for member in export.internal.split():
+            assert not re.search(rf"\b{member}[=(:`*]|^{member}  ", sections[name], re.MULTILINE), (name, member)
 
 
 @pytest.mark.parametrize("kind", ["checkers", "faults", "targets", "workloads"])
