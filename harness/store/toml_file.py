@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.util.text_encoding import describe_encoding_error, normalize_text
+from splitbrain.harness.core.util.text_encoding import decode_text, normalize_text
 
 MAX_NESTING = 64  # of tables and arrays, because code that walks through data is recursive
 MAX_MEGABYTES = 16  # a recorded schedule of that size has tens of thousands of faults
@@ -36,15 +36,13 @@ def is_too_deep(value: Any) -> bool:
 def load_toml(path: Path) -> dict[str, Any]:
     """Return the file's tables. Raise OSError, tomllib.TOMLDecodeError, or UsageError for its encoding, size or depth."""
     data = _read_within_limit(path)
+    text = decode_text(path, data)
     try:
-        tables = None if DEEP_KEY.search(data) else tomllib.loads(data.decode())
+        tables = None if DEEP_KEY.search(data) else tomllib.loads(text)
     except RecursionError:
         tables = None
-    except UnicodeDecodeError as error:
-        location, problem, hint = describe_encoding_error(path, data, error)
-        raise UsageError(f"{location}: {problem}", way_out=hint) from error
     except tomllib.TOMLDecodeError as error:
-        _reject_lookalike(path, data.decode(), error)
+        _reject_lookalike(path, text, error)
         raise
     except ValueError as error:  # a number with thousands of digits
         raise UsageError(f"{path} has a number that is too long", way_out="shorten it") from error

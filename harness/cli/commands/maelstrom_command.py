@@ -25,6 +25,7 @@ from splitbrain.harness.cli.plan_options import validate_plan
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import check_consistency, find
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.util.text_encoding import decode_text
 from splitbrain.harness.experiments.repeats import derive_seed
 from splitbrain.harness.store.plan import Plan
 
@@ -148,8 +149,9 @@ def _read_names(options: Mapping[str, Any]) -> list[str]:
     """Return the node names from --nodes-file and --nodes, or [] if --node-count overrides them."""
     if options["node_count"]:
         return []
+    path = Path(options["nodes_file"]) if options["nodes_file"] else None
     try:
-        names = Path(options["nodes_file"]).read_text("utf-8-sig", "replace").split() if options["nodes_file"] else []
+        names = decode_text(path, path.read_bytes(), "replace").split() if path else []
     except OSError as error:
         raise UsageError(f"{options['nodes_file']} cannot be read: {error.strerror}", way_out="--nodes n1,n2,n3") from error
     names = split_list_option([*names, *options["nodes"]])

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import register_secrets
+from splitbrain.harness.core.util.text_encoding import decode_text
 
 SYNTAX_HINT = "write it as [user@]host[:port][=address], such as deploy@db1.example:2222=10.0.0.1"
 _HOST = re.compile(
@@ -87,9 +88,10 @@ def read_password(text: str) -> str | None:
 
 def _split_hosts(text: str) -> list[str]:
     if text.startswith("@"):
+        path = Path(text[1:]).expanduser()
         try:
-            lines = Path(text[1:]).expanduser().read_text().splitlines()
-        except (OSError, UnicodeDecodeError) as error:
+            lines = decode_text(path, path.read_bytes()).splitlines()
+        except OSError as error:
             raise UsageError(
                 f"the hosts file {text[1:]} cannot be read: {error}", way_out="use --ssh-hosts @FILE with one host per line"
             ) from None

@@ -7,21 +7,21 @@ the file.
 
 from __future__ import annotations
 
+import codecs
+import json
 import re
 import shlex
 from pathlib import Path
 
-from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError, UsageError
 
 HEAD_BYTES = 64  # binary files have a zero within this many bytes
 FENCE = b"```"
 _COMMENT = re.compile(rb"\s*(?://|# )[^\n]*\n")
 _START_OF_DATA = re.compile(rb"\s*(?:[\[{]|#\S)")
 FRESSIAN_MAP = b"\xc0"  # never valid in UTF-8; starts a Fressian map
-UTF8_BOM = b"\xef\xbb\xbf"
 _COMPRESSED = re.compile(rb"\x1f\x8b|BZh\d|\xfd7zXZ|\x28\xb5\x2f\xfd|PK[\x03\x05]|7z\xbc\xaf|Rar!")
-_BOMS = {b"\xff\xfe\0\0": "utf-32", b"\0\0\xfe\xff": "utf-32", b"\xff\xfe": "utf-16", b"\xfe\xff": "utf-16"}
-_UTF16_WITHOUT_BOM = {"utf-16-le": re.compile(rb"(?:[\t\n\r -~]\0){8}"), "utf-16-be": re.compile(rb"(?:\0[\t\n\r -~]){8}")}
+_ASCII_START = re.compile(r"[\t\n\r -~]{8}")
 
 
 def normalize_text(path: Path, data: bytes, limit: int | None = None) -> bytes:
@@ -68,16 +68,28 @@ def _strip_comments(data: bytes) -> bytes:
     return b"\n" * data.count(b"\n", 0, end) + data[end:]
 
 
-def _to_utf8(path: Path, data: bytes) -> bytes:
-    encoding = next((name for mark, name in _BOMS.items() if data.startswith(mark)), "")
-    encoding = encoding or next((name for name, pattern in _UTF16_WITHOUT_BOM.items() if pattern.match(data)), "")
-    if not encoding:
-        return data.removeprefix(UTF8_BOM)
-    unit = 4 if encoding == "utf-32" else 2
+def decode_text(path: Path, data: bytes, errors: str = "strict") -> str:
+    """Return the text of a user's file. Raise UsageError or HistoryError with the cause, unless `errors` is "replace"."""
     try:
-        return data[: len(data) // unit * unit].decode(encoding).removeprefix("\ufeff").encode()
+        return _to_utf8(path, data, errors).decode(errors=errors)
+    except UnicodeDecodeError as error:
+        location, problem, hint = describe_encoding_error(path, error)
+        raise UsageError(f"{location}: {problem}", way_out=hint) from error
+
+
+def _to_utf8(path: Path, data: bytes, errors: str = "strict") -> bytes:
+    """Convert UTF-16 and UTF-32. UTF-8 is not decoded, since a history may be large, and a binary format is left as it is."""
+    encoding = json.detect_encoding(data)
+    if encoding.startswith("utf-8"):
+        return data.removeprefix(codecs.BOM_UTF8)
+    is_guessed = encoding.endswith(("-le", "-be"))  # from zeros, which binary formats have too
+    if is_guessed and not _ASCII_START.match(data[:HEAD_BYTES].decode(encoding, "replace")):
+        return data
+    try:
+        text = codecs.getincrementaldecoder(encoding)(errors).decode(data)  # it passes over a last character that is cut off
     except UnicodeError as error:
         raise HistoryError(f"{path} begins like {encoding.upper()} text, but is not valid", way_out="save it again as UTF-8") from error
+    return text.removeprefix("\ufeff").encode()
 
 
 def check_utf8(path: Path, data: bytes) -> None:
@@ -87,13 +99,13 @@ def check_utf8(path: Path, data: bytes) -> None:
     try:
         data.decode()
     except UnicodeDecodeError as error:
-        location, problem, hint = describe_encoding_error(path, data, error)
+        location, problem, hint = describe_encoding_error(path, error)
         raise HistoryError(f"{location}: not an operation: {problem}", way_out=hint) from error
 
 
-def describe_encoding_error(path: Path, data: bytes, error: UnicodeDecodeError) -> tuple[str, str, str]:
+def describe_encoding_error(path: Path, error: UnicodeDecodeError) -> tuple[str, str, str]:
     """Return (file and line, message, hint) for a text that is not UTF-8."""
-    line = data.count(b"\n", 0, error.start) + 1
-    problem = f"byte 0x{data[error.start]:02x} is not UTF-8, so the file is binary, or text in an old encoding"
+    line = error.object.count(b"\n", 0, error.start) + 1
+    problem = f"byte 0x{error.object[error.start]:02x} is not UTF-8, so the file is binary, or text in an old encoding"
     hint = f"save it as UTF-8; from Windows-1252: iconv -f WINDOWS-1252 -t UTF-8 {shlex.quote(str(path))} > NEW"
     return f"{path}, line {line}", problem, hint

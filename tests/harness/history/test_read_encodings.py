@@ -44,6 +44,7 @@ ENCODERS = {
     "UTF-16, big end first": lambda text: b"\xfe\xff" + text.encode("utf-16-be"),
     "UTF-16 without mark": lambda text: text.encode("utf-16-le"),
     "UTF-32": lambda text: text.encode("utf-32"),
+    "UTF-32 without mark": lambda text: text.encode("utf-32-le"),
     "Windows": lambda text: text.replace("\n", "\r\n").encode(),
     "old Macs": lambda text: text.replace("\n", "\r").encode(),
     "blank lines and blanks": lambda text: ("\n \n" + text.replace("\n", "  \n\n")).encode() + b"\n \n",

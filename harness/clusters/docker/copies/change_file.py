@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from splitbrain.harness.clusters.docker.copies.blueprint import Model, unescape_dollars
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.fix_steps import STEPS_KEY, Step
+from splitbrain.harness.core.util.text_encoding import decode_text
 
 NOT_STARTED = "nothing was started"
 STEPS_HINT = f"correct it, or remove {STEPS_KEY} to rehearse a plain `up`"
@@ -37,8 +38,8 @@ def read_steps(file: str, services: Collection[str]) -> list[Step]:
 
 def _read_written_steps(file: str) -> Any:
     content = Path(file).read_bytes()
-    # PyYAML rejects some files that Compose accepts, so one without steps is not parsed. The zeros are those of UTF-16.
-    if STEPS_KEY.encode() not in content.replace(b"\0", b""):
+    # PyYAML rejects some files that Compose accepts, so one without steps is not parsed.
+    if STEPS_KEY not in decode_text(Path(file), content, "replace"):
         return []
     # This loader knows no types, and so passes over Compose's own tags, such as !reset.
     documents = list(yaml.load_all(content, Loader=yaml.BaseLoader))

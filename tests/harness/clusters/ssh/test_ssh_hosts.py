@@ -72,6 +72,18 @@ def test_invalid_host_is_refused_by_name(text):
     assert repr(text) in error.value.seen and error.value.way_out
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le"])
+def test_a_hosts_file_from_windows_is_read(tmp_path, encoding):
+    (tmp_path / "hosts").write_bytes("host1 # café\r\nhost2\r\n".encode(encoding))
+    assert parse_hosts([f"@{tmp_path}/hosts"]) == [Host("host1"), Host("host2")]
+
+
+def test_a_hosts_file_in_an_old_encoding_is_refused_with_its_line(tmp_path):
+    (tmp_path / "hosts").write_bytes("h1\nh2 # café\n".encode("cp1252"))
+    with pytest.raises(UsageError, match="line 2: byte 0xe9"):
+        parse_hosts([f"@{tmp_path}/hosts"])
+
+
 def test_hosts_come_from_options_and_files(tmp_path):
     file = tmp_path / "hosts"
     file.write_text("# three\nop@h2:2222  # the second\n\nh3=10.0.0.3\n")
