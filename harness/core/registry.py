@@ -1,7 +1,7 @@
 """Finds targets, workloads, clusters, faults and checkers by name, so that these packages do not import each other.
 
 Third parties add one through an entry point in the group `splitbrain.<kind>`, or as a file (`./mydb.py:Class`). A class is imported only
-when it is needed.
+when it is needed. A built-in target needs no entry point: its folder is enough.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import importlib
 import importlib.util
 import os
+import re
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -24,6 +25,7 @@ from splitbrain.harness.core.util.install import install_hint, uninstall_hint
 from splitbrain.harness.core.util.user_code import register_user_file
 
 GROUP_PREFIX = "splitbrain."
+BUILTIN_TARGETS = "splitbrain.targets"
 KINDS = ("targets", "workloads", "clusters", "faults", "checkers", "models", "schedules", "consistency", "parts", "formats")
 KIND_TESTS: dict[str, Callable[[Any], bool]] = {  # decides the kind of a class in a user's file
     "workloads": lambda value: hasattr(value, "load") and hasattr(value, "judges"),
@@ -94,7 +96,18 @@ def _read_entry_points() -> list[EntryPoint]:
 
 @cache
 def _get_entry_points(kind: str) -> dict[str, EntryPoint]:
-    return {entry_point.name: entry_point for entry_point in _read_entry_points() if entry_point.group == GROUP_PREFIX + kind}
+    found = [*(_list_builtin_targets() if kind == "targets" else ()), *_read_entry_points()]
+    return {entry_point.name: entry_point for entry_point in found if entry_point.group == GROUP_PREFIX + kind}
+
+
+def _list_builtin_targets() -> Iterator[EntryPoint]:
+    """Yield each folder of targets/ that defines a class of its own name, whatever the case and the underscores. Nothing is imported."""
+    package = importlib.util.find_spec(BUILTIN_TARGETS)
+    assert package is not None and package.origin is not None
+    for file in sorted(Path(package.origin).parent.glob("*/__init__.py")):
+        name = file.parent.name
+        if defined := re.search(rf"^class ((?i:{name.replace('_', '')}))\(", file.read_text(encoding="utf-8"), re.MULTILINE):
+            yield EntryPoint(name, f"{BUILTIN_TARGETS}.{name}:{defined[1]}", GROUP_PREFIX + "targets")
 
 
 def list_registered(kind: str) -> list[str]:
@@ -191,7 +204,7 @@ def _blame_package(entry_point: EntryPoint) -> Iterator[None]:
     try:
         yield
     except Exception as error:  # third-party code may fail in any way
-        package = entry_point.dist.name if entry_point.dist else entry_point.module
+        package = entry_point.dist.name if entry_point.dist else "splitbrain"
         message = f"{entry_point.name} of the package {package} cannot be loaded: {type(error).__name__}: {error}"
         raise UsageError(message, way_out=f"repair or remove it: {uninstall_hint(package)}") from error
 
