@@ -13,6 +13,7 @@ class EtcdServer(ServerProgram):
     """A member, whose default folder has its name."""
 
     name = "etcd"
+    inner_folder = "/member(/wal|/snap)?"
     bitnami_apps = ("etcd",)
 
     def guess_folders(self, start: PlannedStart) -> list[str] | None:

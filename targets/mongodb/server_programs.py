@@ -14,6 +14,9 @@ class MongodbServer(ServerProgram):
     """A `mongod`, whose file may have any name."""
 
     name = "mongodb"
+    images: ClassVar[Mapping[str, str]] = {"mongo": "mongod", "mongodb": "mongod"}
+    joining_tools = ("mongo", "mongosh")
+    temporary_servers: ClassVar[Mapping[str, int]] = {"mongod": 27017}
     default_folders: ClassVar[Mapping[str, str]] = {"mongod": "/data/db"}
     bitnami_apps = ("mongodb", "mongodb-sharded")
 

@@ -18,6 +18,8 @@ class NatsServer(ServerProgram):
     """A server, with or without JetStream."""
 
     name = "nats"
+    images: ClassVar[Mapping[str, str]] = {"nats": PROGRAM}
+    inner_folder = "/jetstream/[^/]+/streams(/.*)?"
     default_folders: ClassVar[Mapping[str, str]] = {PROGRAM: "/tmp/nats"}
 
     def find_config(self, argv: Sequence[str]) -> str | None:

@@ -11,7 +11,7 @@ import yaml
 
 from splitbrain.harness.core.protocols.containers import find_option_value
 from splitbrain.harness.core.protocols.launches import ServiceLaunch
-from splitbrain.harness.core.protocols.server_programs import RunningContainer, ServerProgram
+from splitbrain.harness.core.protocols.server_programs import OutsideManager, RunningContainer, ServerProgram
 from splitbrain.harness.core.written_secrets import has_written_secret
 
 DATA_FOLDER = "/var/lib/postgresql"
@@ -23,6 +23,13 @@ class PostgresServer(ServerProgram):
     """A primary or a standby."""
 
     name = "postgres"
+    images: ClassVar[Mapping[str, str]] = {"postgresql": "postgres"}
+    # A run that began during one of these would leave that server out, or would find only Patroni's etcd.
+    starters = ("patroni", "pg_autoctl", "repmgr", "stolon-keeper", "initdb", "pg_basebackup")
+    joining_tools = ("psql",)
+    temporary_servers: ClassVar[Mapping[str, int]] = {"postgres": 5432}
+    unseen_settings: ClassVar[Mapping[str, str]] = {"pg_auto": "pg_autoctl set", "stolon": "stolonctl update"}
+    outside_managers = (OutsideManager(("postgres",), "pgpool", "Pgpool-II", fails_over=False),)
     default_folders: ClassVar[Mapping[str, str]] = {"pg_ctlcluster": DATA_FOLDER}
     data_variable = "PGDATA"
     bitnami_apps = ("postgresql", "postgresql-repmgr")

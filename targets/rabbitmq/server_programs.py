@@ -14,9 +14,13 @@ class RabbitmqServer(ServerProgram):
     """A node."""
 
     name = "rabbitmq"
+    joining_tools = ("rabbitmqctl",)
     default_folders: ClassVar[Mapping[str, str]] = {"rabbitmq-server": "/var/lib/rabbitmq"}
     data_variable = r"\w*MNESIA_(BASE|DIR)"
     bitnami_apps = ("rabbitmq",)
+
+    def is_joining(self, process: str) -> bool:
+        return super().is_joining(process) or "/rabbitmqctl " in process  # Erlang runs it
 
     def read_login_files(self, container: Container, argv: Sequence[str], read: ReadText) -> None:
         if is_rabbitmq_node(argv):

@@ -4,11 +4,18 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import ClassVar
 
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.launches import ServiceLaunch
-from splitbrain.harness.core.protocols.server_programs import PlannedStart, ReadText, RunningContainer, ServerProgram, StepLogin
+from splitbrain.harness.core.protocols.server_programs import (
+    PlannedStart,
+    ReadText,
+    RunningContainer,
+    ServerProgram,
+    StepLogin,
+)
 from splitbrain.targets.redis.config import PROGRAMS, list_redis_words, read_redis_config
 
 TITLE = re.compile(r"(?:\S*/)?((?:redis|valkey)-server) \S*:(\d+)(?: \[cluster\])?\s*")
@@ -17,13 +24,21 @@ WITH_DATA = frozenset({"redis-server", "valkey-server", "keydb-server"})  # they
 WITHOUT_DATA = frozenset({"--sentinel", "redis-sentinel", "valkey-sentinel", "redis-cli", "valkey-cli"})  # other uses of their images
 REDIS_PASSWORD = "REDISCLI_AUTH"  # valkey-cli reads it too
 REDIS_USER = "REDISCLI_USER"  # only the steps read it
+SENTINEL_NAMES = (
+    "Names are the worse choice, since Sentinel may not fail over while a lookup is slow; for those, set "
+    "`resolve-hostnames yes`, `announce-hostnames yes` and a name in `sentinel monitor`, and `replica-announce-ip NAME` on each server"
+)
 
 
 class RedisServer(ServerProgram):
     """A server or a Sentinel."""
 
     name = "redis"
+    images: ClassVar[Mapping[str, str]] = {"redis": "redis-server", "valkey": "valkey-server"}
+    inner_folder = "/appendonlydir"
+    joining_tools = ("redis-cli", "valkey-cli")
     bitnami_apps = ("redis", "redis-cluster", "valkey", "valkey-cluster")
+    address_advice: ClassVar[Mapping[str, str]] = {"sentinel": SENTINEL_NAMES}
     step_login = StepLogin("redis", REDIS_USER, REDIS_PASSWORD, ("NOAUTH", "WRONGPASS", "AUTH failed"))
 
     def read_login_files(self, container: Container, argv: Sequence[str], read: ReadText) -> None:

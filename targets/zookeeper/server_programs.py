@@ -9,6 +9,7 @@ class ZookeeperServer(ServerProgram):
     """A member of an ensemble."""
 
     name = "zookeeper"
+    inner_folder = "/version-2"
     data_variable = r"\w*DATA_LOG_DIR"
     bitnami_apps = ("zookeeper",)
 

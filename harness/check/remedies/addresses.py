@@ -9,16 +9,12 @@ import msgspec
 
 from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.protocols.addresses import MOVED_EVENT, Caller, RecordedMove
+from splitbrain.harness.core.protocols.server_programs import list_server_programs
 from splitbrain.harness.store.results import Results
 
 MECHANISM = "old-address"
 EXPLAINED_TYPES = frozenset({"not-recovered", "two-primaries", "replicas-differ"})
 FIX_ADDRESSES = "Give each server a fixed address, with ipv4_address on a network that has a subnet"
-SENTINEL_ACTION = (
-    f"{FIX_ADDRESSES}. Names are the worse choice, since Sentinel may not fail over while a lookup is slow; for those, set "
-    "`resolve-hostnames yes`, `announce-hostnames yes` and a name in `sentinel monitor`, and "
-    "`replica-announce-ip NAME` on each server"
-)
 PROXY_ACTION = (
     "Let the proxy look the name up again, as with `resolvers` in HAProxy or `resolver 127.0.0.11 valid=10s` in nginx; "
     "or give each server an ipv4_address"
@@ -54,8 +50,9 @@ def select_address_fixes(events: Sequence[Mapping[str, Any]], broken: Collection
 def _explain_callers(move: RecordedMove) -> Iterator[Fix]:
     members, proxies, services = ([each for each in move.callers if each.kind == kind] for kind in ("member", "proxy", "service"))
     if members:
-        has_sentinel = any(member.role == "sentinel" for member in members)
-        action = SENTINEL_ACTION if has_sentinel else FIX_ADDRESSES
+        roles = {member.role for member in members}
+        advice = [text for program in list_server_programs() for role, text in program.address_advice.items() if role in roles]
+        action = ". ".join([FIX_ADDRESSES, *advice])
         yield Fix(_describe_calls(move, members), action, MECHANISM, cost=FIXED_ADDRESS_COST, change=NEEDS_SUBNET)
     if proxies:
         yield Fix(_describe_calls(move, proxies), PROXY_ACTION, MECHANISM, cost=LOOKUP_COST, change=NEEDS_OWN_SETTINGS)

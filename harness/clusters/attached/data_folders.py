@@ -15,6 +15,7 @@ import msgspec
 
 from splitbrain.harness.clusters.attached.restart_risks import DATA_PATH
 from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.protocols.server_programs import list_server_programs
 
 NO_DATA = re.compile(
     r"/(proc|sys)/.*|/dev/(?!shm/).*|/dev/shm/(PostgreSQL\.|sem\.).*|.*/(hsperfdata_[^/]*|[^/]*pg_stat_tmp)/.*|.* \(deleted\)|.*/\.[^/]*"
@@ -30,8 +31,6 @@ RUNTIME_MOUNT = re.compile(r"/(dev|run|var/run)(/.*)?")  # in memory in most con
 CODE_MOUNT = re.compile(r".*/(app|code|workspace|html|www)")
 # Files that have only one of these in common do not belong together.
 SHARED_FOLDER = re.compile(r"/|/(home|mnt|opt|run|srv|tmp|usr(/local)?(/share|/var)?|var(/lib|/cache|/log|/tmp)?)")
-# etcd, Redis, ZooKeeper and NATS make these in their folder.
-INNER_FOLDER = re.compile(r"(/member(/wal|/snap)?|/appendonlydir|/version-2|/jetstream/[^/]+/streams(/.*)?)$")
 ABSOLUTE_PATH = re.compile(r"(?<![^\s=,])/[^\s=,]+")
 GENERAL_VARIABLE = re.compile(r"\w*(HOME|PWD|PATH|TMPDIR)")
 ANONYMOUS_VOLUME = re.compile(r"[0-9a-f]{64}")  # the names that Docker makes up
@@ -145,8 +144,9 @@ def _choose_folder(container: Container, outermost: str, folders: Sequence[str],
     common = posixpath.commonpath(folders)
     if not is_within(common, outermost):  # a single file is mounted
         return outermost
-    if INNER_FOLDER.search(common):
-        around = INNER_FOLDER.sub("", common) or "/"
+    inner_folders = [program.inner_folder for program in list_server_programs() if program.inner_folder]
+    if inner := re.search(f"({'|'.join(inner_folders)})$", common):
+        around = common[: inner.start()] or "/"
         return outermost if outermost in container.mounts and not is_within(around, outermost) else around
     if configured := [path for path in named if is_within(common, path) and is_within(path, outermost)]:
         return max(configured, key=len)

@@ -14,20 +14,11 @@ from collections.abc import Iterator, Mapping
 
 from splitbrain.harness.clusters.kubernetes.kubectl import Kubectl, KubectlError
 from splitbrain.harness.clusters.kubernetes.pods import JsonObject, Pod
+from splitbrain.harness.core.protocols.server_programs import list_server_programs
 
 REFERENCE = re.compile(r"\$\$|\$\(([^)]+)\)")
 METADATA_FIELD = re.compile(r"metadata\.(labels|annotations)\['(.+)'\]")
 PUBLIC_NAME = re.compile(r"(USER(NAME)?|DB|DATABASE|NAME|HOST|PORT)$", re.IGNORECASE)  # kept in Secrets too, but logs need them
-IMAGE_PROGRAMS = {  # images whose entry point is not named like the image
-    "redis": "redis-server",
-    "valkey": "valkey-server",
-    "nats": "nats-server",
-    "mongo": "mongod",
-    "mongodb": "mongod",
-    "mysql": "mysqld",
-    "mariadb": "mariadbd",
-    "postgresql": "postgres",
-}
 
 
 class DataReader:
@@ -100,7 +91,7 @@ def expand_command(container: JsonObject, env: Mapping[str, str]) -> tuple[str, 
     command, args = ([expand_references(word, env) for word in container.get(field) or ()] for field in ("command", "args"))
     if not command and not (args and args[0].startswith("/")):
         image = re.split("[:@]", posixpath.basename(container.get("image", "")))[0]
-        command = [IMAGE_PROGRAMS.get(image, image)]
+        command = [next((program.images[image] for program in list_server_programs() if image in program.images), image)]
     return (*command, *args)
 
 

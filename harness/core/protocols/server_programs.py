@@ -12,6 +12,7 @@ from typing import ClassVar, NamedTuple, Protocol
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.launches import ServiceLaunch
 from splitbrain.harness.core.registry import collect_from_targets
+from splitbrain.harness.core.util.launchers import name_program
 
 PLAIN_PATH = r"/[\w./@+-]+"  # one that no variable or quoting can change
 ReadText = Callable[[str], str | None]  # a path in a container -> the text of that file; None if it cannot be read
@@ -56,22 +57,53 @@ class StepLogin(NamedTuple):
     refusals: Sequence[str]
 
 
+class OutsideManager(NamedTuple):
+    """A failover manager whose settings are not read.
+
+    targets     those whose servers it manages
+    program     how the name of its program begins
+    title       its name in messages
+    fails_over  false if it needs a script of the user for that
+    """
+
+    targets: Sequence[str]
+    program: str
+    title: str
+    fails_over: bool = True
+
+
 class ServerProgram:
     """A program of a system, such as its server or its failover manager. Each member but `name` is optional.
 
     name             as in `Change.program`
+    images           the name of an image -> its entry point, if that has another name; Kubernetes does not tell it
+    bitnami_apps     the values of BITNAMI_APP_NAME in its images from Bitnami
     default_folders  a word of a command -> where that server keeps its data unless it is told otherwise
     data_variable    a regular expression for the variables that name its data folders, besides those like DATA_DIR
-    bitnami_apps     the values of BITNAMI_APP_NAME in its images from Bitnami
+    inner_folder     a regular expression for the end of the path of a folder that it makes in its data folder
     secret_variables  those whose value is a password, or else the path of a file that has it
+    starters         the programs that run before its server does, so that a run must wait
+    joining_tools    the programs with which a script joins its servers into a cluster
+    temporary_servers  a program that its image's entry script first runs for itself, until the real one replaces the script -> its port
+    unseen_settings  a part of an image's name or a command -> the tool that stores settings there in a form that no target reads
+    outside_managers  what may promote its replicas from another container
+    address_advice   the role of a node that keeps using a peer's old address -> what to know besides fixed addresses, without a period
     step_login       how the steps of its fixes log in, if they do
     """
 
     name: ClassVar[str]
+    images: ClassVar[Mapping[str, str]] = {}
+    bitnami_apps: ClassVar[Sequence[str]] = ()
     default_folders: ClassVar[Mapping[str, str]] = {}
     data_variable: ClassVar[str] = ""
-    bitnami_apps: ClassVar[Sequence[str]] = ()
+    inner_folder: ClassVar[str] = ""
     secret_variables: ClassVar[Sequence[str]] = ()
+    starters: ClassVar[Sequence[str]] = ()
+    joining_tools: ClassVar[Sequence[str]] = ()
+    temporary_servers: ClassVar[Mapping[str, int]] = {}
+    unseen_settings: ClassVar[Mapping[str, str]] = {}
+    outside_managers: ClassVar[Sequence[OutsideManager]] = ()
+    address_advice: ClassVar[Mapping[str, str]] = {}
     step_login: ClassVar[StepLogin | None] = None
 
     def find_config(self, argv: Sequence[str]) -> str | None:
@@ -88,6 +120,10 @@ class ServerProgram:
 
     def complete_launch(self, launch: ServiceLaunch, container: RunningContainer) -> None:
         """Add what the writer of its fixes needs, but no secret. This is called for each container, whatever runs in it."""
+
+    def is_joining(self, process: str) -> bool:
+        """Return whether the command line of a process is that of one of `joining_tools`."""
+        return name_program([process]) in self.joining_tools
 
     def guess_folders(self, start: PlannedStart) -> list[str] | None:
         """Return the default data folders if they depend on the start, which `default_folders` cannot express. Otherwise return None."""

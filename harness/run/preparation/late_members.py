@@ -11,14 +11,12 @@ from splitbrain.harness.clusters.attached.data_folders import is_within
 from splitbrain.harness.clusters.detection import find_proxy_program
 from splitbrain.harness.core.protocols.cluster import ExcludedContainer
 from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.protocols.server_programs import list_server_programs
 from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.launchers import is_idle, name_program, strip_launchers
 from splitbrain.harness.core.util.shell_words import SHELL_SCRIPT_FLAG, split_calls
-
-# These run before their server does. A run that began then would leave that server out, or would find only Patroni's etcd.
-SERVER_STARTERS = frozenset({"patroni", "pg_autoctl", "repmgr", "stolon-keeper", "initdb", "pg_basebackup"})
 
 
 def may_get_server(container: Container) -> bool:
@@ -31,7 +29,7 @@ def may_get_server(container: Container) -> bool:
 
 def runs_starter(container: Container) -> bool:
     """Return whether a program runs there that prepares or starts a server."""
-    return any(name_program(argv) in SERVER_STARTERS for argv in container.processes)
+    return any(name_program(argv) in program.starters for argv in container.processes for program in list_server_programs())
 
 
 def will_start_server(container: Container, targets: Iterable[str]) -> bool:

@@ -10,15 +10,8 @@ from splitbrain.harness.clusters.connections import group_connected, names_host
 from splitbrain.harness.clusters.detection import DetectedSystem
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES
 from splitbrain.harness.core.protocols.containers import Container, LoginRank, Survey
+from splitbrain.harness.core.protocols.server_programs import OutsideManager, list_server_programs
 from splitbrain.harness.core.registry import list_registered
-
-MYSQL_MANAGERS = {
-    "maxscale": "MaxScale",
-    "orchestrator": "Orchestrator",
-    "replication-manager": "replication-manager",
-    "masterha_manager": "MHA",
-}
-OUTSIDE_MANAGERS = {"postgres": {"pgpool": "Pgpool-II"}, "mysql": MYSQL_MANAGERS, "mariadb": MYSQL_MANAGERS}  # by target and program
 
 
 class Outcome(Protocol):
@@ -106,18 +99,19 @@ def note_outside_manager(survey: Survey, system: DetectedSystem, containers: Map
         return survey
     servers = [containers[node] for node in system.instances]
     for container in containers.values():
-        manager = _find_manager(container, OUTSIDE_MANAGERS.get(system.target, {}))
+        manager = _find_manager(container, system.target)
         if not manager or not any(server.name in container.calls or names_host(container, server) for server in servers):
             continue
-        finding = f"{manager} in {container.name} may promote a replica"
+        finding = f"{manager.title} in {container.name} may promote a replica"
         warning = f"{finding}, but its settings are not read; if it does, add --schedule abandoned-primary -o T=SECONDS to test that"
         loss = f"{finding}, and writes that were not replicated are then lost"
         harms: dict[str, str] = dict.fromkeys(FAILOVER_CAUSES, loss) if survey.holds else {}
-        fails_over = survey.fails_over or manager in MYSQL_MANAGERS.values()  # Pgpool-II needs a script of the user for it
+        fails_over = survey.fails_over or manager.fails_over
         return survey._replace(warnings=(*survey.warnings, warning), fails_over=fails_over, endangered_by={**harms, **survey.endangered_by})
     return survey
 
 
-def _find_manager(container: Container, managers: Mapping[str, str]) -> str:
+def _find_manager(container: Container, target: str) -> OutsideManager | None:
     names = [os.path.basename(word) for argv in container.processes for word in argv[:2]]  # a script follows its interpreter
-    return next((title for program, title in managers.items() if any(name.startswith(program) for name in names)), "")
+    managers = [manager for program in list_server_programs() for manager in program.outside_managers if target in manager.targets]
+    return next((manager for manager in managers if any(name.startswith(manager.program) for name in names)), None)

@@ -15,6 +15,7 @@ from splitbrain.harness.clusters.admission import (
 from splitbrain.harness.clusters.connections import has_name, names_host
 from splitbrain.harness.core.errors import StartingError
 from splitbrain.harness.core.protocols.containers import RECENT_START_S, Container
+from splitbrain.harness.core.protocols.server_programs import list_server_programs
 from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.retries import compute_retry_wait_s
 from splitbrain.harness.core.util import clock
@@ -29,7 +30,6 @@ UNHEALTHY_AGE_S, UNDETECTED_AGE_S = 30.0, 15.0
 FORMING_AGE_S = 120.0  # for a container that shows that it will become a member
 # How targets say that their servers are not one cluster.
 NOT_JOINED = re.compile(r"independent primaries|different clusters|same ensemble|one replica set|of its Redis Cluster|no active shard")
-JOINING_TOOLS = re.compile(r"sleep|rabbitmqctl|(redis|valkey)-cli|mysql(sh)?|mariadb|mongo(sh)?|psql")
 Sign = tuple[str, float]  # why the project seems to be starting, and for how many seconds after the first inspection that may last
 
 
@@ -169,7 +169,8 @@ def _runs_joining_tool(container: Container) -> bool:
     """Return whether a script is at work there: it sleeps, or runs a program with which clusters are formed."""
     lines = [" ".join(argv) for argv in container.processes]
     active = [line for line in lines if not is_idle([line])]
-    return any(JOINING_TOOLS.fullmatch(name_program([line])) or "/rabbitmqctl " in line for line in active)  # Erlang runs the latter
+    programs = list_server_programs()
+    return any(name_program([line]) == "sleep" or any(program.is_joining(line) for program in programs) for line in active)
 
 
 def _may_join(node: Container, others: Sequence[Container], jobs: Sequence[Container]) -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -17,13 +16,10 @@ from splitbrain.harness.clusters.docker.copies.networks import Namesake, count_r
 from splitbrain.harness.clusters.docker.engine import RUN, Engine
 from splitbrain.harness.clusters.docker.host_paths import find_host_path
 from splitbrain.harness.core.protocols.copies import CopySource, PublishedPort
+from splitbrain.harness.core.protocols.server_programs import list_server_programs
 
 ENVIRONMENT_FILES, NETWORK_KEY = "com.docker.compose.project.environment_file", "com.docker.compose.network"
 SHORT_ID_LENGTH = 12
-UNSEEN_SETTINGS = {  # in a container's image or command -> what stores a setting in a form that no target reads
-    "pg_auto": "pg_autoctl set",
-    "stolon": "stolonctl update",
-}
 Listed = Mapping[str, Any]  # an entry of the Engine's list of containers, volumes or networks
 
 
@@ -153,8 +149,8 @@ def _describe_differences(replicas: Sequence[Listed], model: Model, source: Copy
             for name in _list_recorded_files(container, label):
                 if not _is_among(name, files):
                     yield f"the running project {project} was started with {name}, but the copy is not; add it with {option}"
-        for pattern, commands in UNSEEN_SETTINGS.items():
-            if re.search(pattern, f"{container.get('Image', '')} {container.get('Command', '')}"):
+        for sign, commands in (each for program in list_server_programs() for each in program.unseen_settings.items()):
+            if sign in f"{container.get('Image', '')} {container.get('Command', '')}":
                 yield f"the copy's volumes lack any setting made in the running project {project} by {commands}; repeat those with --set-up"
     counts = Counter((_get_label(each, PROJECT), _get_label(each, SERVICE)) for each in running)
     for (project, name), count in counts.items():

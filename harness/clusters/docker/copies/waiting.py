@@ -15,7 +15,7 @@ from __future__ import annotations
 import contextlib
 import re
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, NamedTuple, NoReturn
 
 from docker.errors import NotFound
@@ -29,6 +29,7 @@ from splitbrain.harness.clusters.docker.facts import list_processes, read_listen
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.masking import mask_output
 from splitbrain.harness.core.protocols.cluster import Say
+from splitbrain.harness.core.protocols.server_programs import list_server_programs
 from splitbrain.harness.core.util.colours import strip_colours
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.core.util.launchers import is_idle
@@ -43,10 +44,9 @@ POLL_INTERVAL_S, FIRST_PROGRESS_S = 0.25, 2.0
 ENDLESS_LOOP = re.compile(r"\s*while (true|:|sleep \w+)\s*[;\n](?!.*\b(break|exit|exec)\b).*\bdone[;\s]*", re.DOTALL)
 BARE_SHELL = re.compile(r"(\S*/)?(ba|da|a)?sh")
 # The official images run this script until the real server replaces it. Their temporary server listens only inside the container.
-ENTRY_SCRIPT = re.compile(r"\S*sh \S*entrypoint\.sh (\S*/)?(postgres|mysqld|mariadbd|mongod)( .*)?")
+ENTRY_SCRIPT = re.compile(r"\S*sh \S*entrypoint\.sh (?:\S*/)?(\S+)( .*)?")
 # If the command has only options, the server's name appears only when root starts the script again as another user.
 SCRIPT_WITH_OPTIONS = re.compile(r"\S*sh \S*entrypoint\.sh -.*")
-DATABASE_PORTS = frozenset({"5432/tcp", "3306/tcp", "27017/tcp"})
 BITNAMI_SET_UP = re.compile(r"\S*sh /opt/bitnami/scripts/[\w-]+/setup\.sh")  # its temporary server may listen on the network
 JMX_OPTION, JMX_PORT = "-Dcom.sun.management.jmxremote", re.compile(r"jmxremote(?:\.rmi)?\.port=(\d+)")
 FIRST_RANDOM_PORT = 32768  # Linux's default
@@ -215,9 +215,7 @@ class ReadinessWait:
         processes = list_processes(self._engine, container)
         if any(map(BITNAMI_SET_UP.fullmatch, processes)):
             return True
-        exposed = container["Config"].get("ExposedPorts") or {}
-        runs_script = bool(exposed) and any(map(ENTRY_SCRIPT.fullmatch, processes))
-        if runs_script or (not DATABASE_PORTS.isdisjoint(exposed) and any(map(SCRIPT_WITH_OPTIONS.fullmatch, processes))):
+        if _runs_entry_script(processes, container["Config"].get("ExposedPorts") or {}):
             return not self._is_listening(container)
         if _get_health(container) == "healthy" or _identify_start(container) in self._listening:
             self._prepared.add(_identify_start(container))
@@ -336,3 +334,11 @@ def _get_service(container: Inspection) -> str:
 
 def _get_health(container: Inspection) -> str:
     return str((container["State"].get("Health") or {}).get("Status") or "")
+
+
+def _runs_entry_script(processes: Sequence[str], exposed: Collection[str]) -> bool:
+    """Return whether an image's script runs that is known to start a temporary server."""
+    ports = {name: port for program in list_server_programs() for name, port in program.temporary_servers.items()}
+    if exposed and any(call[1] in ports for call in map(ENTRY_SCRIPT.fullmatch, processes) if call):
+        return True
+    return any(f"{port}/tcp" in exposed for port in ports.values()) and any(map(SCRIPT_WITH_OPTIONS.fullmatch, processes))
