@@ -17,7 +17,8 @@ import msgspec
 from splitbrain.checkers.status_series import NodeSeries, Series, divide_samples, get_boot
 from splitbrain.harness.check.interface.inside import BROKEN_INVARIANT, STATUS_RUN
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.protocols.status import BOOT, GROUP, RULES_EVENT, Declared, Rule, StatusSample, explain_wrong_type
+from splitbrain.harness.core.events.status import Rule
+from splitbrain.harness.core.protocols.status import BOOT, GROUP, RULES_EVENT, Declared, StatusSample, explain_wrong_type
 from splitbrain.harness.core.util.formatting import format_count, shorten
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History

@@ -23,6 +23,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.events.cluster import Basis
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
@@ -32,7 +33,6 @@ from splitbrain.harness.core.protocols.containers import Launch
 from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.impact import Impact
-from splitbrain.harness.core.protocols.node_changes import Basis
 from splitbrain.harness.core.protocols.optional import MembershipDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import Membership as Members
 from splitbrain.harness.core.protocols.target import Node, Target

@@ -24,9 +24,9 @@ from splitbrain.harness.clusters.detection import DetectedSystem
 from splitbrain.harness.clusters.known_stores import CACHES_AND_BROKERS, COORDINATORS, MEMORY_CACHES, TRANSIENT_BY_DEFAULT, find_java_store
 from splitbrain.harness.clusters.known_tools import FEEDER, is_operators_tool
 from splitbrain.harness.clusters.services import Service, map_services
+from splitbrain.harness.core.events.projects import Backing
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.protocols.recreation import Backing
 from splitbrain.harness.core.util.proxies import DATABASE_PROXIES
 
 ONLY_FILES = "its files, such as uploads, make it no store"

@@ -9,6 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from splitbrain.harness.core.events.collection import AnyEvents, Events
+from splitbrain.harness.core.events.load import Behind
+
 PROBE_KEY = "probe"  # follows the run's prefix in what is written directly to the database
 DATABASE_OPTION, OPTION_PREFIX = "database", "database."
 AUTO, NONE = "auto", "none"
@@ -55,6 +58,8 @@ def find_behind_event(events: Iterable[Mapping[str, Any]]) -> Mapping[str, Any]:
     return next((event for event in events if event.get("event") == BEHIND_EVENT), {})
 
 
-def list_application_nodes(events: Iterable[Mapping[str, Any]]) -> list[str]:
+def list_application_nodes(events: AnyEvents) -> list[str]:
     """Return the nodes of the application in front of the run's database, or [] in any other run."""
-    return list(find_behind_event(events).get("nodes", ()))
+    events = Events.of(events)
+    behind = events.first(Behind)
+    return list(behind.nodes) if behind else []

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from pathlib import PurePosixPath
 from types import MappingProxyType
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, Backing, ProjectStorage, ServiceStorage
-from splitbrain.harness.core.util.node_labels import find_nodes_event
+from splitbrain.harness.core.events.cluster import Nodes
+from splitbrain.harness.core.events.collection import AnyEvents, Events
+from splitbrain.harness.core.events.projects import Backing, ProjectDown, ServiceStorage
+from splitbrain.harness.core.events.subject import Subject
 from splitbrain.harness.core.verdict import AtEnd
-
-Events = Sequence[Mapping[str, Any]]
 
 
 class Place(NamedTuple):
@@ -57,24 +57,24 @@ class Erasure(NamedTuple):
         return bool(self.holders) and all(name in self.left_behind or _is_emptied(self.services[name]) for name in self.holders)
 
 
-def read_erasure(events: Events) -> Erasure | None:
+def read_erasure(events: AnyEvents) -> Erasure | None:
     """Return what the run's first `down` has done, or None if it had none."""
-    down = next((event for event in events if event["event"] == PROJECT_DOWN), None)
+    events = Events.of(events)
+    down = events.first(ProjectDown)
     if down is None:
         return None
-    services = msgspec.convert(down, ProjectStorage).services
-    subject: Mapping[str, Any] = next((event for event in events if event["event"] == "subject"), {})
-    for name, folders in subject.get("data_folders", {}).items():
+    services, subject = dict(down.storage.services), events.first(Subject) or Subject()
+    for name, folders in subject.data_folders.items():
         if name in services and folders:
-            services[name].data_folders = list(folders)
-    nodes = find_nodes_event(events)
-    serving = {nodes["roles"][node] for node in nodes.get("serving", ())}
-    system = sorted(services.keys() & set(subject.get("with_data", serving)))
+            services[name] = msgspec.structs.replace(services[name], data_folders=list(folders))
+    nodes = events.last(Nodes)
+    serving = {nodes.roles[node] for node in nodes.serving} if nodes else set()
+    system = sorted(services.keys() & (serving if subject.with_data is None else subject.with_data))
     # A node without a known folder may be a router, whose data is on nodes that serve no clients.
     with_folders = [name for name in system if services[name].data_folders] or system
     holders = [name for name in with_folders if name in serving] or with_folders
-    named_by_host = [name for name in subject.get("named_by_host", ()) if name in services]
-    return Erasure(services, system, holders, bool(subject.get("cache")), named_by_host, subject.get("host_named_folders", {}))
+    named_by_host = [name for name in subject.named_by_host if name in services]
+    return Erasure(services, system, holders, bool(subject.cache), named_by_host, subject.host_named_folders)
 
 
 def explains_loss(erasure: Erasure, accounts: Sequence[AtEnd]) -> bool:

@@ -18,7 +18,7 @@ import json
 import re
 import threading
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from typing import Any
 from urllib.parse import unquote
 
@@ -280,9 +280,9 @@ def may_hold_secret(data: bytes) -> bool:
     return b"://" in data or bool(_registry.secrets and _registry.forms.hints.find(data))
 
 
-def mask_data(value: Any) -> Any:
-    """Mask the secrets in all strings of JSON data."""
-    return _map_strings(value, mask)
+def mask_data(value: Any, keep: Container[str] = ()) -> Any:
+    """Mask the secrets in all strings of JSON data, except in those to `keep`."""
+    return _map_strings(value, lambda text: text if text in keep else mask(text))
 
 
 def mask_value(value: Any) -> Any:

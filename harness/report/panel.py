@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.store.results import Results
@@ -26,6 +27,11 @@ class RunData(NamedTuple):
     results: Results
     events: Sequence[Mapping[str, Any]] = ()
     folder: Path | None = None
+
+    @property
+    def log(self) -> Events:
+        """The events as typed records."""
+        return Events.of(self.events)
 
 
 class Panel(NamedTuple):

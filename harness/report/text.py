@@ -19,10 +19,11 @@ from splitbrain.harness.check.final_reads.final_wait import describe_final_wait
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.known.known_findings import match_known_finding
 from splitbrain.harness.check.timeline.intervals import FaultInterval
+from splitbrain.harness.core.events.node_names import read_services
 from splitbrain.harness.core.protocols.varied_sql import SQL
 from splitbrain.harness.core.row_events import READ_EVENT, READERS_EVENT
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines
-from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data, read_services
+from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.report.advice import describe_reference_test
 from splitbrain.harness.report.brief import format_brief, point_to_details

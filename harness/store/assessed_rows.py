@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import msgspec
 
+from splitbrain.harness.core.events.subject import UntestedService
 from splitbrain.harness.core.fixes import Fix, Override
 from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.store.assessment import AssessedService, Part
-from splitbrain.harness.store.untested import UntestedService
 
 
 class RowFinding(msgspec.Struct, omit_defaults=True):

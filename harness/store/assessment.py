@@ -15,9 +15,9 @@ from typing import Literal
 import msgspec
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.subject import UntestedService
 from splitbrain.harness.core.fixes import Override
 from splitbrain.harness.store.files import is_regular_file, list_regular_files, read_regular_file, replace_file
-from splitbrain.harness.store.untested import UntestedService
 
 ASSESSMENT_FILE, PARTS_FOLDER = "assessment.json", "parts"
 OWN_FILES = ("results.json", "report.md", "report.html", "error.txt")  # those of a part say nothing about the whole

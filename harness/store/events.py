@@ -14,7 +14,11 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.masking import mask_data, may_hold_secret
+from splitbrain.harness.core.events.base import Damaged, Event
+from splitbrain.harness.core.events.codec import KINDS, StoredEvent, decode_event, encode_event, mask_event
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.run import PhaseBegan, Started
+from splitbrain.harness.core.masking import may_hold_secret
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.store.toml_file import MAX_NESTING, is_too_deep
 
@@ -33,7 +37,7 @@ class _Faults(msgspec.Struct):
     faults: dict[str, dict[str, Any]]
 
 
-UNMASKED_FIELDS = ("event", "phase", "model")  # the verdict depends on them, and they hold only Splitbrain's own words
+_decode_json = msgspec.json.Decoder(StoredEvent).decode
 EVENT_SCHEMAS: dict[str, type] = {"nodes": _Nodes, "phase": _Phase, "faults": _Faults}  # the events that every reader relies on
 
 
@@ -46,21 +50,23 @@ class EventLog:
         self._path = path
         self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
         self.listeners: list[Callable[[dict[str, Any]], None]] = []
-        self.seen: list[dict[str, Any]] = []
-        self.emit("start", {"wall_ns": clock.time_ns(), "pid": os.getpid()})
+        self.log = Events()
+        self.seen = self.log.for_users()
+        self.emit(Started(wall_ns=clock.time_ns(), pid=os.getpid()))
 
     def now(self) -> int:
         """Return the ns since the start of the run."""
         return clock.monotonic_ns() - self.origin_ns
 
-    def emit(self, kind: str, fields: Mapping[str, Any]) -> None:
+    def emit(self, kind: Event | str, fields: Mapping[str, Any] = {}) -> None:
         """Record one event now."""
-        event = {"time": self.now(), "event": kind, **fields}
-        line = self._encode(event) + b"\n"
-        if may_hold_secret(line) and (masked := mask_data(plain := msgspec.json.decode(line))) != plain:
-            event = {**masked, **{name: plain[name] for name in UNMASKED_FIELDS if name in plain}}
+        stored = encode_event(kind) if isinstance(kind, Event) else {"time": 0, "event": kind, **fields}
+        line = self._encode(stored | {"time": self.now()}) + b"\n"
+        event = msgspec.json.decode(line)
+        if may_hold_secret(line):
+            event = mask_event(event, KINDS.get(event["event"], Damaged))
             line = self._encode(event) + b"\n"
-        self.seen.append(event)
+        self.log.append(decode_event(event), event)
         try:
             while line:
                 line = line[os.write(self._fd, line) :]
@@ -72,10 +78,49 @@ class EventLog:
 
     def phase(self, name: str) -> None:
         """Record that a phase of the run begins."""
-        self.emit("phase", {"phase": name})
+        self.emit(PhaseBegan(name))
 
     def close(self) -> None:
         os.close(self._fd)
+
+
+def load_events(path: Path) -> Events:
+    """Return the events of a stored run, or none if it has no such file. An incomplete last line is dropped.
+
+    Any other line that cannot be read is replaced by an event `Damaged`, since it may have been a finding.
+    """
+    events = Events()
+    torn_line = 0
+    for number, line in enumerate(path.read_bytes().split(b"\n") if path.is_file() else (), 1):
+        stored = _parse_line(line)
+        if stored is None:
+            torn_line = torn_line or (number if line else 0)
+            continue
+        if torn_line:  # only a later event shows that it was not a truncated end
+            _add_damaged(events, path, torn_line)
+            torn_line = 0
+        event = decode_event(stored)
+        if isinstance(event, Damaged):
+            _add_damaged(events, path, number, event.kind)
+        else:
+            events.append(event, stored)
+    return events
+
+
+def _add_damaged(events: Events, path: Path, number: int, kind: str = "") -> None:
+    event = Damaged(f"line {number} of {path.name} is damaged", kind, time=events.end)
+    events.append(event, encode_event(event))
+
+
+def _parse_line(line: bytes) -> StoredEvent | None:
+    try:
+        stored = _decode_json(line)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return None
+    if not isinstance(stored.get("event"), str) or not isinstance(stored.get("time"), int):
+        return None
+    # Counting brackets is a cheap upper bound on the depth.
+    return None if line.count(b"[") + line.count(b"{") > MAX_NESTING and is_too_deep(stored) else stored
 
 
 def read_events(path: Path) -> list[dict[str, Any]]:

@@ -6,10 +6,12 @@ node's service.log begins with the time of day (UTC) at which it reached the con
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any, BinaryIO, NamedTuple
+from typing import BinaryIO, NamedTuple
 
+from splitbrain.harness.core.events.collection import AnyEvents, Events
+from splitbrain.harness.core.events.run import Started
 from splitbrain.harness.core.util.colours import strip_colours
 from splitbrain.harness.store.files import is_regular_file, list_regular_files
 
@@ -89,10 +91,11 @@ def _decode_text(line: bytes) -> str:
 class ServiceLines:
     """Finds what the nodes' services logged at some time of a run, reading at most MAX_READ_BYTES of each file in total."""
 
-    def __init__(self, folder: Path, events: Sequence[Mapping[str, Any]]) -> None:
-        start = next((event for event in events if event["event"] == "start" and isinstance(event.get("wall_ns"), int)), None)
-        times_are_unambiguous = start is not None and events[-1]["time"] < DAY_NS - MAX_EARLY_NS  # a line has only the time of day
-        self._start_time_of_day = (start["wall_ns"] - start["time"]) % DAY_NS if start is not None else 0
+    def __init__(self, folder: Path, events: AnyEvents) -> None:
+        events = Events.of(events)
+        origin_ns = next((start.wall_ns - start.time for start in events.select(Started) if start.wall_ns is not None), None)
+        times_are_unambiguous = origin_ns is not None and events.end < DAY_NS - MAX_EARLY_NS  # a line has only the time of day
+        self._start_time_of_day = (origin_ns or 0) % DAY_NS
         files = (node / SERVICE_LOG for node in _list_node_folders(folder))
         self._budgets = dict.fromkeys(filter(is_regular_file, files), MAX_READ_BYTES) if times_are_unambiguous else {}
         self._paths = {path.parent.name: path for path in self._budgets}

@@ -6,11 +6,12 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from splitbrain.harness.core.events.cluster import Basis
 from splitbrain.harness.core.node_roles import list_data_nodes
 from splitbrain.harness.core.protocols.containers import Container, Launch
 from splitbrain.harness.core.protocols.fault import Outcome, Running
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, UndoEvidence
-from splitbrain.harness.core.protocols.node_changes import Basis, Replacement, choose_basis
+from splitbrain.harness.core.protocols.node_changes import Replacement, choose_basis
 from splitbrain.harness.core.protocols.shards import list_shards
 
 HEALTHY_S, SERVE_S = 5.0, 30.0  # timeouts: for the nodes to serve before a change, and for a new one to serve after it

@@ -5,8 +5,8 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterable, Sequence
 
+from splitbrain.harness.core.events.projects import ServiceLaunch
 from splitbrain.harness.core.protocols.containers import find_option_value
-from splitbrain.harness.core.protocols.launches import ServiceLaunch
 from splitbrain.harness.core.protocols.server_programs import RunningContainer, ServerProgram
 
 KAFKA_CLASSES = ("kafka.Kafka", "io.confluent.support.metrics.SupportedKafka")

@@ -6,8 +6,8 @@ import posixpath
 from collections.abc import Mapping, Sequence
 from typing import ClassVar
 
+from splitbrain.harness.core.events.projects import ServiceLaunch
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.protocols.launches import ServiceLaunch
 from splitbrain.harness.core.protocols.server_programs import ReadText, RunningContainer, ServerProgram
 from splitbrain.targets.nats.config import find_nats_config, read_nats_config
 

@@ -12,8 +12,9 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.events.primaries import Diagnosis
 from splitbrain.harness.core.fixes import Change, Fix
-from splitbrain.harness.core.protocols.failover_managers import NO_COORDINATOR, NO_FAILOVER, Diagnosis
+from splitbrain.harness.core.protocols.failover_managers import NO_COORDINATOR, NO_FAILOVER
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import Node, Site
 from splitbrain.harness.core.util import clock

@@ -9,8 +9,8 @@ from typing import ClassVar
 
 import yaml
 
+from splitbrain.harness.core.events.projects import ServiceLaunch
 from splitbrain.harness.core.protocols.containers import find_option_value
-from splitbrain.harness.core.protocols.launches import ServiceLaunch
 from splitbrain.harness.core.protocols.server_programs import OutsideManager, RunningContainer, ServerProgram
 from splitbrain.harness.core.written_secrets import has_written_secret
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Sequence
 
+from splitbrain.harness.core.events.projects import ServiceLaunch
 from splitbrain.harness.core.fix_steps import START_ARGUMENTS, Step
-from splitbrain.harness.core.protocols.launches import ServiceLaunch
 from splitbrain.harness.run.overrides.flags import Flags
 from splitbrain.harness.run.overrides.preludes import add_prelude
 from splitbrain.harness.run.overrides.services import Service

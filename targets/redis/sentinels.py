@@ -16,8 +16,9 @@ from msgspec.structs import replace
 
 from splitbrain.harness.core.coordination import Coordination
 from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.events.primaries import Diagnosis
 from splitbrain.harness.core.fixes import Change, Fix
-from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER, Diagnosis
+from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.formatting import format_count

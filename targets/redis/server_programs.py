@@ -7,8 +7,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import ClassVar
 
+from splitbrain.harness.core.events.projects import ServiceLaunch
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.protocols.launches import ServiceLaunch
 from splitbrain.harness.core.protocols.server_programs import (
     PlannedStart,
     ReadText,

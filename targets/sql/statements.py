@@ -18,7 +18,7 @@ import zlib
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.harness.core.protocols.varied_sql import Template
+from splitbrain.harness.core.events.subject import Template
 
 MIN_SEVERAL_TABLES, PARTITIONS, GROUP_COUNT = 3, 3, 10_000
 LOOKUP_COLUMNS = {"primary-key": "id", "unique-index": "name", "secondary-index": "name", "no-index": "name"}

@@ -12,11 +12,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.events.subject import SqlCatalog
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.target import Access, Site
 from splitbrain.harness.core.protocols.target_records import SettingsReport
-from splitbrain.harness.core.protocols.varied_sql import FIXED, SQL, SqlCatalog
+from splitbrain.harness.core.protocols.varied_sql import FIXED, SQL
 from splitbrain.harness.core.readiness import has_default_timeout
 from splitbrain.harness.core.retries import compute_retry_wait_s
 from splitbrain.harness.core.urls import is_by_url

@@ -12,10 +12,11 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.subject import SqlCatalog
 from splitbrain.harness.core.generators.rng import Dice
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.target import Access
-from splitbrain.harness.core.protocols.varied_sql import FIXED, RANDOM, SQL, DrawnSql, SqlCatalog
+from splitbrain.harness.core.protocols.varied_sql import FIXED, RANDOM, SQL, DrawnSql
 from splitbrain.targets.sql.statements import Dialect, build_statements
 
 # The first variant of each of these four groups is its default: it is used if a run names none of the group.

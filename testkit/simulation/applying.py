@@ -6,7 +6,8 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.core.protocols.applying import CHANGE_APPLIED, AppliedChange, ChangeFollower
+from splitbrain.harness.core.events.projects import AppliedChange
+from splitbrain.harness.core.protocols.applying import CHANGE_APPLIED, ChangeFollower
 from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.protocols.copies import PendingChange
 from splitbrain.harness.core.protocols.fault_backend import Evidence

@@ -6,9 +6,10 @@ from collections.abc import Awaitable, Callable
 
 import msgspec
 
+from splitbrain.harness.core.events.projects import Backing, ProjectStorage, ServiceStorage
 from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.protocols.fault_backend import Evidence
-from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, Backing, ProjectStorage, ServiceStorage
+from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN
 from testkit.simulation.faults import SimulatedFaults
 from testkit.simulation.stores import Store
 from testkit.simulation.world import World

@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 import splitbrain as sb
+from splitbrain.harness.core.events.primaries import Diagnosis
 from splitbrain.harness.core.failures.failover_waits import MAX_TAKEOVER_S, compute_usual_wait_s
-from splitbrain.harness.core.protocols.failover_managers import Diagnosis
 from splitbrain.harness.store.assessment import read_assessment
 from testkit.simulation import target
 from testkit.simulation.manager import CAUSE, FAILSAFE, PROMOTE, Manager

@@ -12,8 +12,8 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.core.errors import Definite, UsageError
+from splitbrain.harness.core.events.subject import SqlCatalog
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.protocols.varied_sql import SqlCatalog
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.experiments.reductions import ShrinkCase, simplify_sql
 from splitbrain.harness.history.history import History

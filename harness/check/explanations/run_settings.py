@@ -10,8 +10,8 @@ from splitbrain.harness.check.jobs.evidence import Evidence
 from splitbrain.harness.check.known.known_findings import summarize_settings
 from splitbrain.harness.check.remedies.fixes import list_standing_risks
 from splitbrain.harness.check.timeline.node_changes import count_nodes
+from splitbrain.harness.core.events.node_names import read_node_labels, read_services
 from splitbrain.harness.core.registry import split_file
-from splitbrain.harness.core.util.node_labels import read_node_labels, read_services
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 

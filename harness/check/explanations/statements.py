@@ -11,8 +11,9 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.events.subject import SqlCatalog
 from splitbrain.harness.core.op import INVOKE, Op
-from splitbrain.harness.core.protocols.varied_sql import SQL, SqlCatalog
+from splitbrain.harness.core.protocols.varied_sql import SQL
 from splitbrain.harness.core.verdict import Anomaly, Sql, Statement
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.results import Results

@@ -8,33 +8,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-import msgspec
-
 IN_SYNC, STANDSTILL, LIMIT = "in-sync", "standstill", "limit"
 FINAL_CUT_EVENT = "final-cut"  # an interruption skipped the final reads, or ended them
 MIN_REPORTED_WAIT_S = 1.0  # shorter waits are not mentioned
 SUGGESTED_WAIT_S = 120.0  # replicas commonly retry once a minute
-
-
-class FinalWaitResult(msgspec.Struct):
-    """The event `final-reads`, and the block `final_reads` of results.json.
-
-    how     how lag was detected: "in_sync" (the target reported it), "replicas" (their dumps were compared), "reads" (they were repeated)
-    ended   "in-sync", "standstill" (nodes still differed, and nothing changed any more), or "limit"
-    behind  node -> what it still lacked when last asked; if the wait ended in sync, the nodes that it waited for
-
-    If the reads looked for late writes, `arrived` counts those that came, and `missing` those that did not. With `arriving`, some were
-    still coming at the end.
-    """
-
-    how: str
-    waited_s: float
-    limit_s: float
-    ended: str
-    behind: dict[str, str] = {}
-    arrived: int = 0
-    missing: int = 0
-    arriving: bool = False
 
 
 def get_expired_limit_s(wait: Mapping[str, Any]) -> float | None:

@@ -14,6 +14,7 @@ import msgspec
 
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.behind import list_application_nodes
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.status import StatusSample
 from splitbrain.harness.core.registry import find, list_registered
@@ -143,6 +144,15 @@ class CheckContext(msgspec.Struct, dict=True):
     service_lines: ServiceLines | None = None
     max_latency: str = ""
     max_loss: str = ""
+
+    @property
+    def log(self) -> Events:
+        """The events as typed records. They are decoded once, and again only if `events` has changed."""
+        log: Events | None = vars(self).get("_log")
+        if log is None or vars(self)["_decoded"] is not self.events or len(log) != len(self.events):
+            log = Events.of(self.events)
+            vars(self).update(_log=log, _decoded=self.events)
+        return log
 
     def get_timeline(self, history: History) -> Timeline:
         """Return the run's faults, primaries and node states. It is built once, and again only for other ops or events."""

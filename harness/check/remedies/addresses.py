@@ -7,8 +7,9 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.events.cluster import Caller, RecordedMove
 from splitbrain.harness.core.fixes import Change, Fix
-from splitbrain.harness.core.protocols.addresses import MOVED_EVENT, Caller, RecordedMove
+from splitbrain.harness.core.protocols.addresses import MOVED_EVENT
 from splitbrain.harness.core.protocols.server_programs import list_server_programs
 from splitbrain.harness.store.results import Results
 

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import PurePosixPath
+from typing import Any
 
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES
 from splitbrain.harness.check.remedies.host_names import list_host_name_fixes
 from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES
 from splitbrain.harness.clusters.attached.data_folders import SHARED_FOLDER
 from splitbrain.harness.core.aliases import format_name_list
-from splitbrain.harness.core.erasure import Erasure, Events, Place, explains_loss, read_erasure
+from splitbrain.harness.core.erasure import Erasure, Place, explains_loss, read_erasure
+from splitbrain.harness.core.events.projects import Backing, ServiceStorage
 from splitbrain.harness.core.fixes import Change, Fix
-from splitbrain.harness.core.protocols.recreation import Backing, ServiceStorage
 from splitbrain.harness.core.util.node_labels import find_nodes_event
 from splitbrain.harness.store.results import Results
 
@@ -34,7 +35,7 @@ UNKNOWN_FOLDER = Fix(
 )
 
 
-def add_volume_fixes(events: Events, results: Results) -> None:
+def add_volume_fixes(events: Sequence[Mapping[str, Any]], results: Results) -> None:
     """Put the missing volumes and host names among the results' fixes."""
     erasure = read_erasure(events)
     if erasure is None or results.valid is not False:
@@ -49,7 +50,7 @@ def add_volume_fixes(events: Events, results: Results) -> None:
         results.fixes = [*host_names, *results.fixes] if results.fixes else fixes
 
 
-def list_volume_fixes(erasure: Erasure, events: Events) -> list[Fix]:
+def list_volume_fixes(erasure: Erasure, events: Sequence[Mapping[str, Any]]) -> list[Fix]:
     """Return a fix for each erased folder of the system. One that kept only its helper's data, or only its own, might not start."""
     services_by_flaw: dict[tuple[Place, str, str, str], list[str]] = {}
     for service in erasure.system:

@@ -9,15 +9,9 @@ import msgspec
 
 from splitbrain.harness.check.restarts.left_down import Events
 from splitbrain.harness.core.aliases import format_name_list
+from splitbrain.harness.core.events.projects import AppliedChange
 from splitbrain.harness.core.fixes import Fix
-from splitbrain.harness.core.protocols.applying import (
-    CHANGE_DOUBT,
-    CHANGE_PENDING,
-    LOGIN_REMOVED,
-    STEP_FAILED,
-    AppliedChange,
-    read_applied_change,
-)
+from splitbrain.harness.core.protocols.applying import CHANGE_DOUBT, CHANGE_PENDING, LOGIN_REMOVED, STEP_FAILED, read_applied_change
 from splitbrain.harness.core.protocols.node_changes import CONTAINER_REMOVED
 from splitbrain.harness.core.util.node_labels import find_nodes_event
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict

@@ -7,8 +7,9 @@ from collections.abc import Iterator
 import msgspec
 
 from splitbrain.harness.check.jobs.evidence import Evidence
+from splitbrain.harness.core.events.subject import UntestedService
 from splitbrain.harness.core.rulings import Doubt
-from splitbrain.harness.store.untested import GAPS_EVENT, UntestedService
+from splitbrain.harness.store.untested import GAPS_EVENT
 
 
 def doubt_gaps(evidence: Evidence) -> Iterator[Doubt]:

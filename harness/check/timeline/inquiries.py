@@ -9,7 +9,8 @@ import msgspec
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.check.timeline.timeline import Timeline
-from splitbrain.harness.core.protocols.failover_managers import AWAITED_EVENT, Inquiry
+from splitbrain.harness.core.events.primaries import Inquiry
+from splitbrain.harness.core.protocols.failover_managers import AWAITED_EVENT
 
 ABSENT_STATES = ("down", "paused", "isolated")
 Events = Sequence[Mapping[str, Any]]

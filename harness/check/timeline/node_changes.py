@@ -12,7 +12,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.harness.core.protocols.node_changes import CAUGHT_UP, NODE_CHANGED, Basis, Change
+from splitbrain.harness.core.events.cluster import Basis, Change
+from splitbrain.harness.core.protocols.node_changes import CAUGHT_UP, NODE_CHANGED
 from splitbrain.harness.core.util.node_labels import find_nodes_event
 
 Events = Sequence[Mapping[str, Any]]

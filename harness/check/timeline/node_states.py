@@ -12,7 +12,8 @@ from typing import NamedTuple
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval, find_isolated, get_affected_nodes
 from splitbrain.harness.check.timeline.primary_polls import Events
-from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED, Change
+from splitbrain.harness.core.events.cluster import Change
+from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED
 
 
 class NodeState(StrEnum):

@@ -10,15 +10,17 @@ from bisect import bisect_right
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
+from typing import Any
 
 from splitbrain.harness.check.timeline.downtimes import find_downtimes
 from splitbrain.harness.check.timeline.episodes import Play, list_plays
 from splitbrain.harness.check.timeline.failovers import Failover, find_failovers, iter_deposed, read_group_failovers
 from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals, get_affected_nodes
 from splitbrain.harness.check.timeline.node_states import Absence, NodeState, StatePeriod, find_states, read_absences
-from splitbrain.harness.check.timeline.primary_polls import Events, Polls, Term
+from splitbrain.harness.check.timeline.primary_polls import Polls, Term
 from splitbrain.harness.check.timeline.primary_terms import find_primary_terms, list_primaries_at
 from splitbrain.harness.check.timeline.windows import Suspect, list_suspects
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.util.node_labels import find_nodes_event
 from splitbrain.harness.core.verdict import Downtime, Primaries
 from splitbrain.harness.history.history import History
@@ -27,14 +29,14 @@ from splitbrain.harness.history.history import History
 class Timeline:
     """The faults, the primaries and the nodes' states of a run. `nodes` stands in if the events name none, as for a history file."""
 
-    def __init__(self, history: History, events: Events = (), nodes: Sequence[str] = ()) -> None:
+    def __init__(self, history: History, events: Sequence[Mapping[str, Any]] = (), nodes: Sequence[str] = ()) -> None:
         self.history, self.events = history, events
         self._event_count = len(events)
         nodes_event = find_nodes_event(events)
         self.roles: Mapping[str, str] = nodes_event.get("roles") or dict.fromkeys(nodes_event.get("nodes", nodes), "")
         self.serving: Collection[str] = nodes_event.get("serving", ())
 
-    def is_built_from(self, history: History, events: Events) -> bool:
+    def is_built_from(self, history: History, events: Sequence[Mapping[str, Any]]) -> bool:
         """Return whether it describes this very history and these events, and no event has been added since."""
         return history is self.history and events is self.events and len(events) == self._event_count
 
@@ -43,6 +45,11 @@ class Timeline:
         for part in ("faults", "terms", "failovers", "states", "suspects"):
             with suppress(Exception):  # whoever needs that part gets the error again, and reports it
                 getattr(self, part)
+
+    @cached_property
+    def log(self) -> Events:
+        """The events as typed records."""
+        return Events.of(self.events)
 
     @property
     def node_count(self) -> int:

@@ -23,11 +23,12 @@ import msgspec
 from splitbrain.harness.check.timeline.intervals import describe_value
 from splitbrain.harness.cli.stored_verdict import read_results
 from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.events.node_names import read_node_labels, read_services
 from splitbrain.harness.core.masking import MASK, mask_option
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.sweep import PROGRESS
 from splitbrain.harness.core.util.formatting import escape_line
-from splitbrain.harness.core.util.node_labels import label_nodes, read_node_labels, read_services
+from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.progress.live import describe_progress
 from splitbrain.harness.store.events import read_events

@@ -27,11 +27,11 @@ from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNames
 from splitbrain.harness.clusters.docker.site import DockerSite
 from splitbrain.harness.clusters.docker.stop_claims import StopClaims
 from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.events.cluster import Basis
 from splitbrain.harness.core.protocols.cluster import (
     ClusterDefaults,
     HostDefaults,
 )
-from splitbrain.harness.core.protocols.node_changes import Basis
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.restarts import POLICIES_EVENT
 

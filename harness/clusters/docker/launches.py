@@ -16,8 +16,8 @@ from splitbrain.harness.clusters.attached.facts import MAX_CONFIG_BYTES
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import list_processes, read_small_file
 from splitbrain.harness.clusters.docker.storage import list_declared_mounts
+from splitbrain.harness.core.events.projects import ServiceLaunch
 from splitbrain.harness.core.protocols.containers import parse_start_time
-from splitbrain.harness.core.protocols.launches import ServiceLaunch
 from splitbrain.harness.core.protocols.server_programs import ServerProgram, list_server_programs
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.written_secrets import has_written_secret

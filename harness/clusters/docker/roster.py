@@ -26,8 +26,9 @@ from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.folders import NON_DATA_PATH
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.events.cluster import Basis, Change
 from splitbrain.harness.core.protocols.cluster import Cluster, ClusterSpec
-from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED, Basis, Change
+from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util.deadlines import Deadline
 

@@ -17,15 +17,8 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.clusters.replicas.differences import (
-    Difference,
-    Dump,
-    Entry,
-    ReplicaSnapshot,
-    find_differences,
-    format_difference,
-    snapshot_replicas,
-)
+from splitbrain.harness.clusters.replicas.differences import ReplicaSnapshot, find_differences, format_difference, snapshot_replicas
+from splitbrain.harness.core.events.replicas import ConvergenceResult, Difference, Entry, HealedPeriod
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.util import clock
@@ -40,76 +33,6 @@ DUMP_TIMEOUT_S = 1.0  # for one node, also if it is paused
 LAST_DUMP_TIMEOUT_S = 5.0  # no fault is active by then, and a slow client may need this long for all of a run's keys
 MAX_EXAMPLES, MAX_LIST_ELEMENTS = 8, 20  # number of stored keys, and of elements in a list
 MAX_HEALS_SHOWN = 4  # number of latest heals in the report
-MAX_POINTS = 400  # per time series in the report
-MAX_DROPS = 20  # the largest drops in a node's entry count are kept
-
-
-class HealedPeriod(msgspec.Struct):
-    """A period without faults, starting at `at_s`. `apart` entries differed; `equal_after_s` is None if they still did when it ended."""
-
-    at_s: float
-    apart: int = 0
-    equal_after_s: float | None = None
-
-
-class EntryDrop(msgspec.Struct):
-    """A drop in the number of entries on a node, from `before` to `after`, between two comparisons."""
-
-    node: str
-    between_s: tuple[float, float]
-    before: int
-    after: int
-
-
-class ConvergenceResult(msgspec.Struct):
-    """The content of the event `convergence` and of the same block in results.json (see docs/reference/results.md).
-
-    An entry is a key, or one element of a key's list.
-
-    keys        the number of keys in the last comparison
-    worst       the largest number of entries that differed at one time
-    still       the number of entries that differ at the end; `still_keys` is the number of their keys
-    examples    some of those final differences
-    unchanged_s for how long exactly those differences had been seen
-    silent      node -> why it was missing from the last comparison
-    course      (time, number of differing entries) over the run
-    held        node -> (time, number of its entries) over the run
-    shrank      the largest drops in a node's number of entries
-    """
-
-    keys: int = 0
-    worst: int = 0
-    heals: list[HealedPeriod] = []
-    still: int = 0
-    still_keys: int = 0
-    examples: list[Difference] = []
-    silent: dict[str, str] = {}
-    course: list[tuple[float, int]] = []
-    held: dict[str, list[tuple[float, int]]] = {}
-    shrank: list[EntryDrop] = []
-    unchanged_s: float = 0.0
-
-    def record_differences(self, at_s: float, entries: int) -> None:
-        """Record how many entries differ. Of consecutive equal counts, only the first and last are kept."""
-        self.worst = max(self.worst, entries)
-        if len(self.course) > 1 and self.course[-1][1] == self.course[-2][1] == entries:
-            self.course.pop()
-        _add_point(self.course, at_s, entries)
-
-    def record_sizes(self, begun_s: float, ended_s: float, dumps: Mapping[str, Dump]) -> None:
-        """Record how many entries each node holds, and any drop since the previous comparison."""
-        for node, dump in dumps.items():
-            series = self.held.setdefault(node, [])
-            size = sum(len(value) if isinstance(value, list) else 1 for value in dump.values())
-            if series and series[-1][1] > size:
-                self.shrank.append(EntryDrop(node, (series[-1][0], round(ended_s, 2)), series[-1][1], size))
-                self.shrank.sort(key=lambda drop: drop.after - drop.before)
-                del self.shrank[MAX_DROPS:]
-            _add_point(series, begun_s, size)
-
-    def to_dict(self) -> dict[str, Any]:
-        """Return the fields as JSON data. A value that JSON lacks, from a target's dump, becomes text."""
-        return dict(msgspec.to_builtins(self, enc_hook=str))
 
 
 class ConvergenceMonitor:
@@ -230,13 +153,6 @@ class ConvergenceMonitor:
         self.compared += 1
         if not self.unrepaired and heal.equal_after_s is None:
             heal.equal_after_s = round(self.now() / 1e9 - heal.at_s, 2)
-
-
-def _add_point(series: list[tuple[float, int]], at_s: float, value: int) -> None:
-    """Append a point to a time series, dropping every other point when it gets too long."""
-    series.append((round(at_s, 2), value))
-    if len(series) > MAX_POINTS:
-        del series[1:-1:2]
 
 
 def format_convergence(result: Mapping[str, Any], judged: bool = False) -> list[str]:

@@ -13,7 +13,6 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from collections.abc import Set as AbstractSet
 from concurrent.futures import Future
 from functools import partial
 from itertools import filterfalse
@@ -24,6 +23,7 @@ import msgspec
 
 from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
 from splitbrain.harness.core.error_words import explain_error
+from splitbrain.harness.core.events.replicas import Difference, Dump, canonical_json
 from splitbrain.harness.core.leader_groups import list_node_names
 from splitbrain.harness.core.protocols.capabilities import Replica, client_of, is_blocking, missing
 from splitbrain.harness.core.protocols.target import Access, Node, Target
@@ -31,44 +31,6 @@ from splitbrain.harness.core.protocols.target import Access, Node, Target
 T = TypeVar("T")
 MAX_LISTED_ELEMENTS, MAX_VALUE_CHARS = 5, 60  # number of elements, and characters of a value, in the output
 SCALAR_TYPES = {int, str}  # two values of the same one of these types are equal exactly if their JSON is
-Dump = Mapping[str, Any]
-Entry = tuple[str, str]  # the unit of counting: a key and "", or a key and an element of its list (JSON)
-_canonical_json = msgspec.json.Encoder(order="deterministic", enc_hook=str).encode
-
-
-class Difference(msgspec.Struct, omit_defaults=True):
-    """A key that differs between nodes.
-
-    values  node -> its value, or null
-    lacks   for lists, instead of `values`: node -> the elements that only other nodes have
-    behind  each node that should hold the key -> number of missing elements, since `lacks` is truncated before it is stored or shown
-    """
-
-    key: str
-    values: dict[str, Any] = {}
-    lacks: dict[str, list[Any]] = {}
-    behind: dict[str, int] = {}
-
-    @property
-    def entries(self) -> set[Entry]:
-        """The entries of this difference."""
-        if not self.lacks:
-            return {(self.key, "")}
-        return {(self.key, _canonical_json(element).decode()) for elements in self.lacks.values() for element in elements}
-
-    def restrict_to(self, entries: AbstractSet[Entry]) -> Difference | None:
-        """Return the difference restricted to these entries, or None if nothing is left."""
-        if not self.lacks:
-            return self if self.entries <= entries else None
-        lacks = {
-            node: [each for each in absent if (self.key, _canonical_json(each).decode()) in entries] for node, absent in self.lacks.items()
-        }
-        lacks = {node: absent for node, absent in lacks.items() if absent}
-        return Difference(self.key, lacks=lacks, behind={node: len(lacks.get(node, ())) for node in self.behind}) if lacks else None
-
-    def truncate(self, max_elements: int) -> Difference:
-        """Return a copy with each list of missing elements truncated."""
-        return Difference(self.key, self.values, {node: elements[:max_elements] for node, elements in self.lacks.items()}, self.behind)
 
 
 class ReplicaSnapshot(NamedTuple):
@@ -160,7 +122,7 @@ def find_differences(dumps: Mapping[str, Dump], target: Target, nodes: Sequence[
         if holders is None and target.identical_replicas:
             holders = list(dumps)
         values = {node: dump.get(key) for node, dump in dumps.items() if (key in dump if holders is None else node in holders)}
-        if len({_canonical_json(None if value == [] else value) for value in values.values()}) > 1:
+        if len({canonical_json(None if value == [] else value) for value in values.values()}) > 1:
             differences.append(_build_difference(key, values))
     return differences
 
@@ -177,7 +139,7 @@ def _build_difference(key: str, values: dict[str, Any]) -> Difference:
         return Difference(key, values)
     lists = {node: value or [] for node, value in values.items()}
     kinds = set().union(*(map(type, value) for value in lists.values()))
-    identities = list if len(kinds) == 1 and kinds <= SCALAR_TYPES else partial(map, _canonical_json)  # comparing large sets must be fast
+    identities = list if len(kinds) == 1 and kinds <= SCALAR_TYPES else partial(map, canonical_json)  # comparing large sets must be fast
     # Index each list by its elements' identities (the element or its JSON). A node lacks those of the union that it does
     # not have.
     elements = {node: dict(zip(identities(value), value, strict=True)) for node, value in lists.items()}
@@ -211,5 +173,5 @@ def format_missing_elements(difference: Difference, node: str) -> str:
 
 def format_short_json(value: Any) -> str:
     """Format a value as JSON, truncated to MAX_VALUE_CHARS."""
-    text = _canonical_json(value).decode()
+    text = canonical_json(value).decode()
     return text if len(text) <= MAX_VALUE_CHARS else f"{text[: MAX_VALUE_CHARS - 1]}…"

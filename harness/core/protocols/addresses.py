@@ -7,9 +7,7 @@ A cluster normally starts a node at its previous address. A fault that does othe
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Literal, NamedTuple, Protocol
-
-import msgspec
+from typing import NamedTuple, Protocol
 
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import Node, Site
@@ -32,23 +30,6 @@ class Move(NamedTuple):
     new: Sequence[str]
     calls: Mapping[str, Sequence[float]]
     age_s: float
-
-
-class Caller(msgspec.Struct):
-    """Somebody who still uses an old address. A "member" belongs to the tested system, and `role` is its role there, if that is known."""
-
-    node: str
-    kind: Literal["member", "proxy", "service"]
-    role: str = ""
-
-
-class RecordedMove(msgspec.Struct):
-    """A `Move`, once the system has had its time to recover."""
-
-    node: str
-    old: list[str]
-    new: list[str]
-    callers: list[Caller]
 
 
 class AddressMover(Protocol):

@@ -8,38 +8,15 @@ copy that has yet to get its override.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any, Protocol
+from typing import Protocol
 
-import msgspec
-
+from splitbrain.harness.core.events.collection import AnyEvents, Events
+from splitbrain.harness.core.events.projects import AppliedChange, ChangeApplied
 from splitbrain.harness.core.protocols.fault_backend import Evidence
 
 APPLY = "apply"  # the row of an assessment
 CHANGE_PENDING, CHANGE_APPLIED, CHANGE_DOUBT = "change-pending", "change-applied", "change-doubt"
 LOGIN_REMOVED, STEP_FAILED = "login-removed", "step-failed"  # types of anomalies
-
-
-class AppliedChange(msgspec.Struct, omit_defaults=True):
-    """What applying an override has done to a project. The lists have the names of services.
-
-    file         the override's name
-    recreated    those whose containers were replaced
-    steps        how many of the override's own steps succeeded
-    failed_step  which one failed and why, as a clause
-    emptied      service of the tested system -> why its new containers do not have the old ones' files, as a clause
-    down         those that did not come back
-    refused_up   whether Compose had refused a plain `up` before the steps, and left each container alone
-    """
-
-    file: str
-    recreated: list[str] = []
-    added: list[str] = []
-    steps: int = 0
-    failed_step: str = ""
-    emptied: dict[str, str] = {}
-    down: list[str] = []
-    refused_up: bool = False
 
 
 class ChangeFollower(Protocol):
@@ -64,7 +41,8 @@ class Applier(Protocol):
         ...
 
 
-def read_applied_change(events: Sequence[Mapping[str, Any]]) -> AppliedChange | None:
+def read_applied_change(events: AnyEvents) -> AppliedChange | None:
     """Return what a run's override has done, or None if it has applied none."""
-    event = next((event for event in events if event["event"] == CHANGE_APPLIED), None)
-    return msgspec.convert(event, AppliedChange) if event is not None else None
+    events = Events.of(events)
+    event = events.first(ChangeApplied)
+    return event.change if event else None

@@ -18,13 +18,14 @@ import msgspec
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.events.cluster import Basis
 from splitbrain.harness.core.protocols.addresses import AddressMover
 from splitbrain.harness.core.protocols.applying import Applier
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy, CopySource
 from splitbrain.harness.core.protocols.entry_point import EntryPoint
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism, Pair
-from splitbrain.harness.core.protocols.node_changes import Basis, NodeEditor
+from splitbrain.harness.core.protocols.node_changes import NodeEditor
 from splitbrain.harness.core.protocols.optional import Defaults
 from splitbrain.harness.core.protocols.recreation import Recreator
 from splitbrain.harness.core.protocols.restarts import Restarter

@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.events.projects import MissingSettings
 from splitbrain.harness.core.fix_steps import Step
 
 MISSING_SETTINGS = "missing-settings"  # an event with the fields of `MissingSettings`
@@ -115,14 +116,6 @@ class SettingsFolder(msgspec.Struct, frozen=True):
     files: dict[str, str] = {}
     changed_at: float = 0.0
     problem: str = ""
-
-
-class MissingSettings(msgspec.Struct, frozen=True):
-    """Settings that a service has in the original, but not in the copy. `says` is a clause, and `hint` is the step that settles it."""
-
-    service: str
-    says: str
-    hint: str
 
 
 class Copy(msgspec.Struct, frozen=True):

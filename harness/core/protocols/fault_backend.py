@@ -20,6 +20,7 @@ from typing import Any, Protocol, TypedDict
 import msgspec
 
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.events.faults import Mechanism as Mechanism
 from splitbrain.harness.core.protocols.points import Hit, PointBackend
 
 Pair = tuple[str, str]  # (source, destination): the destination no longer receives what the source sends
@@ -150,16 +151,6 @@ class HealEvidence(_HealDetails):
     left: list[str]  # what is still wrong
     ours: list[str]  # the part of `left` that the harness failed to undo; the rest is the system's own failure to start or rejoin
     tokens: dict[str, UndoEvidence]  # by fault id
-
-
-class Mechanism(msgspec.Struct):
-    """How a cluster produces an effect: the mechanism's `name` or, unless it `works`, `why` not and a fix (`mend`)."""
-
-    effect: str  # links | process | pause | clock | shape:delay | reset | dns | limit:cpu | disk:power | ...: what Fault.effect names
-    name: str = ""
-    works: bool = True
-    why: str = ""
-    mend: str = ""
 
 
 class ClockChange(msgspec.Struct):

@@ -7,35 +7,15 @@ A cluster emits the event `node-changed` for each change, whether a fault or a u
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from enum import StrEnum
 from typing import NamedTuple, Protocol
 
+from splitbrain.harness.core.events.cluster import Basis
 from splitbrain.harness.core.protocols.containers import Container, Launch
 
 NODE_CHANGED = "node-changed"
 CAUGHT_UP = "caught-up"  # an event: the target has confirmed that this `node`, which began empty, has all data
 CONTAINER_REMOVED = "was removed"  # a `problem` in the event `left-broken`
 IMAGE_NEED = "image:"  # a fault that needs an image lists this and the image's name in its `needs`
-
-
-class Change(StrEnum):
-    """What became of a node. Its new container has no data if it was EMPTIED, and did not begin to serve if it FAILED."""
-
-    ADDED = "added"
-    REMOVED = "removed"
-    EMPTIED = "emptied"
-    RECREATED = "recreated"
-    UPGRADED = "upgraded"
-    FAILED = "failed"
-
-
-class Basis(StrEnum):
-    """Why the system must survive a change: for no known reason, or by the word of the schedule, its membership API or an override."""
-
-    NONE = "none"
-    PROMISED = "promised"
-    API = "api"
-    OVERRIDE = "override"
 
 
 class Replacement(NamedTuple):

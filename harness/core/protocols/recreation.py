@@ -7,10 +7,7 @@ A cluster emits the event `project-down`, with the fields of `ProjectStorage`, o
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from enum import StrEnum
 from typing import Protocol, runtime_checkable
-
-import msgspec
 
 from splitbrain.harness.core.protocols.fault_backend import Evidence
 from splitbrain.harness.core.protocols.target import Site
@@ -18,49 +15,6 @@ from splitbrain.harness.core.protocols.target import Site
 RECREATION_EFFECT = "recreation"
 PROJECT_DOWN, RECREATION_DOUBT, SET_UP_AGAIN = "project-down", "recreation-doubt", "set-up-again"
 STEP_LIMIT_S = 300.0  # for `down`, for `up`, and for what follows that
-
-
-class Backing(StrEnum):
-    """What holds the files of a folder in the original project."""
-
-    NAMED_VOLUME = "named-volume"
-    BIND_MOUNT = "bind-mount"
-    ANONYMOUS_VOLUME = "anonymous-volume"
-    IMAGE_VOLUME = "image-volume"
-    TMPFS = "tmpfs"
-    LAYER = "layer"
-
-    @property
-    def is_lasting(self) -> bool:
-        """Whether it outlives `down`."""
-        return self in (Backing.NAMED_VOLUME, Backing.BIND_MOUNT)
-
-
-class ServiceStorage(msgspec.Struct, omit_defaults=True):
-    """Where one service of the original keeps its files.
-
-    mounts         mount point -> its backing, for the writable ones. A LAYER is a point at which only the copy has a volume
-    data_mounts    the lasting ones that are meant for data, as far as their kinds and paths tell
-    data_folders   where its containers were seen to write data
-    borrows_mounts it has `volumes_from`
-    empty_points   the LAYER points at which its image has no files, so that a volume there hides nothing
-    user           the user that its containers start as; "" for root
-    """
-
-    mounts: dict[str, Backing] = {}
-    data_mounts: list[str] = []
-    data_folders: list[str] = []
-    borrows_mounts: bool = False
-    containers: int = 1
-    has_restart_policy: bool = False
-    empty_points: list[str] = []
-    user: str = ""
-
-
-class ProjectStorage(msgspec.Struct):
-    """The storage of each service of the project, whether or not the run tests it."""
-
-    services: dict[str, ServiceStorage]
 
 
 class Recreator(Protocol):

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import ClassVar, NamedTuple, Protocol
 
+from splitbrain.harness.core.events.projects import ServiceLaunch
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.protocols.launches import ServiceLaunch
 from splitbrain.harness.core.registry import collect_from_targets
 from splitbrain.harness.core.util.launchers import name_program
 

@@ -15,29 +15,15 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Mapping
-from typing import Any, Literal
+from typing import Any
 
 import msgspec
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.status import Rule
 
 BOOT, GROUP = "boot", "group"
 RULES_EVENT = "status-rules"  # its fields are `Declared`
-Kind = Literal["never-decreases", "one-vote", "one-leader", "same-state", "holds", "holds-over-time"]
-
-
-class Rule(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An invariant as data. `fields` are those of the status that it reads; `StatusInvariant` explains the two flags."""
-
-    kind: Kind
-    name: str
-    fields: tuple[str, ...]
-    durable: bool = False
-    atomic: bool = False
-
-    def applies_to(self, status: Mapping[str, Any]) -> bool:
-        """Return whether a status has all its fields. None means that the node has no such value now."""
-        return all(status.get(field) is not None for field in self.fields)
 
 
 class Declared(msgspec.Struct):

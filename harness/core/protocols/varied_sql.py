@@ -12,29 +12,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple, Protocol, runtime_checkable
 
-import msgspec
-
+from splitbrain.harness.core.events.subject import SqlCatalog
 from splitbrain.harness.core.protocols.target import Access
 
 SQL = "sql"  # the name of the option, of the event, and of the key in `ext`
 RANDOM, FIXED = "random", "fixed"  # values of the option: draw variants from the seed; use one schema with one statement per micro-op
-
-
-class Template(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A statement with the parameters $1, $2, ..., the tables that it uses, and the variants that it stands for."""
-
-    text: str
-    tables: tuple[str, ...] = ()
-    variants: tuple[str, ...] = ()
-
-
-class SqlCatalog(msgspec.Struct):
-    """The SQL of one run: its variants, the settings of its sessions, the statements that create its tables, and all others."""
-
-    variants: list[str]
-    session: str
-    schema: list[Template]
-    statements: list[Template]
 
 
 class DrawnSql(NamedTuple):

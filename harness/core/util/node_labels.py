@@ -70,15 +70,12 @@ def label_nodes_in_error(error: E, names: Names) -> E:
     return error
 
 
-def name_services(nodes_event: Mapping[str, Any]) -> dict[str, str]:
-    """Return node -> its Compose service, from the `nodes` event of attached containers: `pg2`, or `redis-2` in a scaled service.
+def name_services(containers: Mapping[str, str], roles: Mapping[str, str]) -> dict[str, str]:
+    """Return node -> its Compose service, given its container and its role: `pg2`, or `redis-2` in a scaled service.
 
     Schedules and options accept these names. A node is left out if its name could mean another one.
     """
-    containers, roles = nodes_event.get("labels") or {}, nodes_event.get("roles")
-    if not isinstance(roles, dict):
-        return {}
-    services = {node: str(roles[node]) for node in containers if node in roles}
+    services = {node: roles[node] for node in containers if node in roles}
     sizes, names = Counter(services.values()), {}
     for node, service in services.items():
         number = _NUMBER.search(containers[node])
@@ -95,7 +92,7 @@ def name_containers_by_service(text: str, services: Mapping[str, str]) -> str:
     """Return the text with each of these containers called as in the Compose file. `services` maps a container to its service."""
     numbered = {f"n{number}": container for number, container in enumerate(services, 1)}
     roles = {node: services[container] or NO_SERVICE for node, container in numbered.items()}
-    names = {numbered[node]: name for node, name in name_services({"labels": numbered, "roles": roles}).items()}
+    names = {numbered[node]: name for node, name in name_services(numbered, roles).items()}
     return re.sub(r"[\w-]+(\.[\w-]+)*", lambda word: names.get(word[0], word[0]), text)
 
 
@@ -103,15 +100,3 @@ def find_nodes_event(events: Any) -> Mapping[str, Any]:
     """Return a run's last event `nodes`, which covers all nodes that it has had; {} if there is none."""
     found = [event for event in events if event.get("event") == "nodes"]
     return found[-1] if found else {}
-
-
-def read_services(events: Any) -> dict[str, str]:
-    """Return node -> its Compose service, from a run's events; {} unless the run was attached to containers."""
-    if not any(event.get("event") == "cluster" and event.get("cluster") == "docker" for event in events):
-        return {}
-    return name_services(find_nodes_event(events))
-
-
-def read_node_labels(events: Any) -> dict[str, str]:
-    """Return node -> its name in its own cluster, from a run's events; {} if the nodes have no other names."""
-    return dict(find_nodes_event(events).get("labels") or {})

@@ -10,6 +10,7 @@ from contextlib import ExitStack
 from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.events.subject import UntestedService
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import CopyDiscarded
@@ -26,7 +27,6 @@ from splitbrain.harness.run.preparation.survey import BROKEN_PREFIX, SystemRepor
 from splitbrain.harness.run.preparation.untested import list_untested
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import get_faulted_plan
-from splitbrain.harness.store.untested import UntestedService
 
 HEALTH_WAIT_S, HEALTH_POLL_S = 20.0, 1.0
 

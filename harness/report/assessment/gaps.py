@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 
 from splitbrain.harness.check.assessment_gaps import CANNOT_PLAY, GAP_ACCEPTED
+from splitbrain.harness.core.events.subject import GAP_CODES
 from splitbrain.harness.core.rule_lists import RULE_FAILED
 from splitbrain.harness.core.rulings import Doubt, Waiver, decide
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.store.untested import GAP_CODES
 
 GAP_REASONS = (*GAP_CODES.values(), CANNOT_PLAY, RULE_FAILED)  # a rule that has failed may have missed a gap
 

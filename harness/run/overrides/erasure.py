@@ -15,7 +15,7 @@ from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.disks_folders import get_target, list_tmpfs_points
 from splitbrain.harness.clusters.docker.copies.networks import count_replicas
 from splitbrain.harness.clusters.docker.launches import LAUNCHES_EVENT
-from splitbrain.harness.core.protocols.launches import ServiceLaunch
+from splitbrain.harness.core.events.projects import ServiceLaunch
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.writers import FixWriter, list_writers
 

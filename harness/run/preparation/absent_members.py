@@ -7,12 +7,12 @@ from collections.abc import Iterable
 
 from splitbrain.harness.clusters.connections import has_name
 from splitbrain.harness.clusters.services import get_service_name
+from splitbrain.harness.core.events.subject import UntestedService
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.run.preparation import late_members
 from splitbrain.harness.run.preparation.survey import ProjectReport, SystemReport
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.store.untested import UntestedService
 
 
 def list_absent_members(plan: Plan, project: ProjectReport, systems: Iterable[SystemReport]) -> list[UntestedService]:

@@ -12,6 +12,7 @@ import msgspec
 from splitbrain.harness.clusters.entry_points import parse_via
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
+from splitbrain.harness.core.events.subject import UntestedService
 from splitbrain.harness.core.options import ALL_FOLLOWING
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.target import Target
@@ -29,7 +30,6 @@ from splitbrain.harness.run.preparation.startup import await_startup
 from splitbrain.harness.run.preparation.survey import ProjectReport, inspect_hosts, inspect_project
 from splitbrain.harness.store.plan import Plan, check_attach
 from splitbrain.harness.store.resolve import request_database
-from splitbrain.harness.store.untested import UntestedService
 
 PROJECT_HINT = "--compose FILE or PROJECT, --context NAME --namespace NAME, --label key=value or --containers a,b,c"
 _WITH_ALL_FEATURES = ScheduleCluster(

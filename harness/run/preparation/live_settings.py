@@ -15,9 +15,10 @@ from splitbrain.harness.clusters.docker.project import Project, open_project
 from splitbrain.harness.clusters.logins import remember_refusal, settle_logins
 from splitbrain.harness.core.aliases import Aliases, format_name_list, resolve_names
 from splitbrain.harness.core.errors import Definite, Indefinite, SplitbrainError
+from splitbrain.harness.core.events.projects import MissingSettings
 from splitbrain.harness.core.options import ALL_FOLLOWING
 from splitbrain.harness.core.protocols.cluster import Attach, Say
-from splitbrain.harness.core.protocols.copies import Copy, MissingSettings
+from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.original_settings import HasLiveSettings, LiveSetting
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.target_loading import load_target_class

@@ -19,8 +19,9 @@ from splitbrain.harness.clusters.docker.copies.settings_files import list_projec
 from splitbrain.harness.clusters.docker.copies.settings_writer import SettingsWriter
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.core.aliases import format_name_list
+from splitbrain.harness.core.events.projects import MissingSettings
 from splitbrain.harness.core.protocols.cluster import Say
-from splitbrain.harness.core.protocols.copies import Copy, MissingSettings, SettingsFolder
+from splitbrain.harness.core.protocols.copies import Copy, SettingsFolder
 from splitbrain.harness.core.protocols.original_settings import Files, HasStoredSettings, StoredSettings
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.registry import list_registered

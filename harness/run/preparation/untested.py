@@ -9,12 +9,12 @@ from splitbrain.harness.clusters.attached.restart_risks import DATA_PATH
 from splitbrain.harness.clusters.detection import detect_systems
 from splitbrain.harness.clusters.services import get_service_name
 from splitbrain.harness.clusters.stores import ONLY_FILES, StoreFinder
+from splitbrain.harness.core.events.subject import UntestedService
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.run.preparation.absent_members import format_selection_without
 from splitbrain.harness.run.preparation.facts import Facts
 from splitbrain.harness.run.preparation.request import Request
 from splitbrain.harness.run.preparation.survey import SystemReport
-from splitbrain.harness.store.untested import UntestedService
 
 NOT_SELECTED = "the run's options select another service"
 NOT_RUNNING = "it was not running in the copy; --keep keeps the copy, so that you can read its log"

@@ -19,6 +19,7 @@ from pathlib import Path
 
 import msgspec
 
+from splitbrain.harness.core.events.run import EarlyViolation
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.store.assertions import ASSERTIONS_FILE
 from splitbrain.harness.store.statuses import STATUS_FILE
@@ -28,14 +29,6 @@ RARELY = 10  # the factor for a run whose user has not asked for these checks: t
 POLL_INTERVAL_S = 0.1
 CHECK_TIMEOUT_S = 30.0
 MAX_MESSAGE_CHARS = 4000  # a reply must fit into the buffer of the pipe's reader
-
-
-class EarlyViolation(msgspec.Struct):
-    """The first violation in the history so far, with its message (`says`). `type` is "" if there is none."""
-
-    type: str = ""
-    says: str = ""
-    at_s: float = 0.0
 
 
 async def wait_for_violation(folder: Path, is_suspected: Callable[[], bool], pause_factor: float = PAUSE_FACTOR) -> EarlyViolation:

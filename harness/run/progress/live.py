@@ -15,11 +15,12 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.check.timeline.intervals import describe_value, to_noun
+from splitbrain.harness.core.events.node_names import read_node_labels
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT
 from splitbrain.harness.core.sweep import PROGRESS
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines
-from splitbrain.harness.core.util.node_labels import label_nodes, name_services, read_node_labels
+from splitbrain.harness.core.util.node_labels import label_nodes, name_services
 from splitbrain.harness.run.progress.episode_round import describe_round
 from splitbrain.harness.run.progress.stale_read_detector import StaleReadDetector
 from splitbrain.harness.store.plan import Plan
@@ -137,7 +138,9 @@ class LiveView:
         self.now = event["time"]
         kind = event["event"]
         if kind == "nodes":
-            self.names = read_node_labels([event]) | (name_services(event) if self.plan.cluster == "docker" else {})
+            self.names = read_node_labels([event]) | (
+                name_services(event.get("labels", {}), event.get("roles", {})) if self.plan.cluster == "docker" else {}
+            )
         elif kind == "faults":  # the schedule of a replay may be empty
             self._has_faults = bool(event["faults"])
         elif kind == PROGRESS:

@@ -12,8 +12,9 @@ from typing import Any, NamedTuple, cast
 from splitbrain.harness.clusters.detection import adopt_instance_options, detect_instances
 from splitbrain.harness.clusters.logins import CHECK_TIMEOUT_S, RETRY_INTERVAL_S, await_logins
 from splitbrain.harness.core.errors import AccessError, Definite, Indefinite, SplitbrainError
+from splitbrain.harness.core.events.projects import AppliedChange
 from splitbrain.harness.core.node_roles import list_serving_nodes, make_target_site
-from splitbrain.harness.core.protocols.applying import CHANGE_DOUBT, LOGIN_REMOVED, AppliedChange
+from splitbrain.harness.core.protocols.applying import CHANGE_DOUBT, LOGIN_REMOVED
 from splitbrain.harness.core.protocols.containers import Instance, OfferedLogin
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.target import Target

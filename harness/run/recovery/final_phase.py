@@ -9,12 +9,13 @@ from collections.abc import Sequence
 
 import msgspec
 
-from splitbrain.harness.check.final_reads.final_wait import FINAL_CUT_EVENT, IN_SYNC, SUGGESTED_WAIT_S, FinalWaitResult
+from splitbrain.harness.check.final_reads.final_wait import FINAL_CUT_EVENT, IN_SYNC, SUGGESTED_WAIT_S
 from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
 from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.doubled_writes import DOUBLES_COUNTED_EVENT, MayDoubleWrites
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.recovery import FinalWaitResult
 from splitbrain.harness.core.node_roles import list_controllers, list_data_nodes, list_serving_nodes
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.expected_writes import ExpectsWrites

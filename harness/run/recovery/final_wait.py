@@ -18,12 +18,13 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.check.final_reads.final_wait import IN_SYNC, LIMIT, MIN_REPORTED_WAIT_S, STANDSTILL, FinalWaitResult
+from splitbrain.harness.check.final_reads.final_wait import IN_SYNC, LIMIT, MIN_REPORTED_WAIT_S, STANDSTILL
 from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
 from splitbrain.harness.clusters.replicas.differences import format_missing_elements
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.recovery import FinalWaitResult
 from splitbrain.harness.core.not_leader import NOT_LEADER, is_not_leader
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.target import Access, Target

@@ -14,7 +14,8 @@ from itertools import pairwise
 import msgspec
 
 from splitbrain.harness.clusters.detection import find_proxy_program
-from splitbrain.harness.core.protocols.addresses import MOVED_EVENT, AddressMover, Caller, Move, RecordedMove
+from splitbrain.harness.core.events.cluster import Caller, RecordedMove
+from splitbrain.harness.core.protocols.addresses import MOVED_EVENT, AddressMover, Move
 from splitbrain.harness.core.protocols.cluster import Cluster, Say
 from splitbrain.harness.core.readiness import EventSink
 

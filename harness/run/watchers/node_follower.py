@@ -6,9 +6,10 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+from splitbrain.harness.core.events.cluster import Change
 from splitbrain.harness.core.node_roles import list_serving_nodes
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.node_changes import CAUGHT_UP, NODE_CHANGED, Change
+from splitbrain.harness.core.protocols.node_changes import CAUGHT_UP, NODE_CHANGED
 from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, EventSink

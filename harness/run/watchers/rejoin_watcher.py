@@ -15,10 +15,11 @@ from typing import Any
 
 from splitbrain.harness.check.timeline.primary_polls import TERM_ENDED
 from splitbrain.harness.core.error_words import explain_error, reword_op_error
+from splitbrain.harness.core.events.cluster import Change
 from splitbrain.harness.core.followers import ask_ready
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED, Change
+from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED
 from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, EventSink
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit

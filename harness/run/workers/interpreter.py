@@ -31,8 +31,7 @@ from functools import partial
 from types import CoroutineType
 from typing import Any
 
-import msgspec
-
+from splitbrain.harness.core.events.load import InterpreterStats
 from splitbrain.harness.core.generators.basic import EXHAUSTED, LOG, SLEEP, lift
 from splitbrain.harness.core.generators.core import PENDING, Context, Generator, Thread
 from splitbrain.harness.core.op import COMPLETIONS, FACT, FAIL, INFO, INVOKE, TIMED_OUT, Op
@@ -46,23 +45,6 @@ PENDING_WAIT_NS = 1_000_000
 BUSY_WAIT_NS = 20_000_000
 CLOSE_LIMIT_S = 2.0
 MAX_BURST = 64  # dispatches in a row before yielding to the event loop
-
-
-class InterpreterStats(msgspec.Struct):
-    """Statistics of a run.
-
-    abandoned    operations that timed out
-    lag_*        how late due operations were dispatched; lag can hide anomalies but not cause false ones
-    stopped      the generator was ended by the `stop` event
-    out_of_time  the generator was ended by its deadline
-    """
-
-    invocations: int = 0
-    abandoned: int = 0
-    lag_max_ns: int = 0
-    lag_p99_ns: int = 0
-    stopped: bool = False
-    out_of_time: bool = False
 
 
 class _InFlight:

@@ -9,7 +9,8 @@ import yaml
 from splitbrain.harness.check.remedies.volumes import add_volume_fixes, list_volume_fixes
 from splitbrain.harness.clusters.docker.copies.backings import add_borrowed, list_backings
 from splitbrain.harness.core.erasure import read_erasure
-from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, Backing, ProjectStorage, ServiceStorage
+from splitbrain.harness.core.events.projects import Backing, ProjectStorage, ServiceStorage
+from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN
 from splitbrain.harness.core.verdict import AtEnd
 from splitbrain.harness.store.results import Results
 from testkit.harness.copies import write_compose

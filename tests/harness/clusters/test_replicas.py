@@ -6,14 +6,9 @@ import random
 import threading
 
 from splitbrain.harness.clusters.replicas.compare import _format_cell
-from splitbrain.harness.clusters.replicas.convergence import DUMP_TIMEOUT_S, ConvergenceMonitor, ConvergenceResult, format_convergence
-from splitbrain.harness.clusters.replicas.differences import (
-    Difference,
-    can_dump_replicas,
-    find_differences,
-    format_difference,
-    snapshot_replicas,
-)
+from splitbrain.harness.clusters.replicas.convergence import DUMP_TIMEOUT_S, ConvergenceMonitor, format_convergence
+from splitbrain.harness.clusters.replicas.differences import can_dump_replicas, find_differences, format_difference, snapshot_replicas
+from splitbrain.harness.core.events.replicas import ConvergenceResult, Difference
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.capabilities import ErrorTable
 from tests.harness.fake_replicas import NODES, Client, Held

@@ -2,7 +2,8 @@
 
 import pytest
 
-from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data, read_node_labels
+from splitbrain.harness.core.events.node_names import read_node_labels
+from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data
 
 NAMES = {"n1": "shop_redis_1", "n2": "shop_redis_2"}
 
@@ -34,5 +35,5 @@ def test_labels_are_applied_to_nested_data():
 
 
 def test_names_come_from_the_runs_events():
-    assert read_node_labels([{"event": "start"}, {"event": "nodes", "labels": NAMES}]) == NAMES
+    assert read_node_labels([{"event": "start"}, {"event": "nodes", "nodes": [], "labels": NAMES}]) == NAMES
     assert read_node_labels([{"event": "nodes", "nodes": ["n1"]}]) == {}

@@ -3,9 +3,10 @@
 import msgspec
 import pytest
 
+from splitbrain.harness.core.events.node_names import read_services
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.sweep import Coverage, Missed
-from splitbrain.harness.core.util.node_labels import name_services, read_services
+from splitbrain.harness.core.util.node_labels import name_services
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Reason, Verdict
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.crashes import NOT_INJECTED, SweepLog
@@ -66,5 +67,5 @@ def test_sweep_is_decided_by_the_code_of_a_miss(why, code, valid):
 def test_service_name_is_used_only_if_it_means_one_node(services, names):
     containers = {f"n{number}": container for number, container in enumerate(services, 1)}
     event = {"event": "nodes", "labels": containers, "roles": {node: services[each] for node, each in containers.items()}}
-    assert list(name_services(event).values()) == names
+    assert list(name_services(event["labels"], event["roles"]).values()) == names
     assert read_services([event, {"event": "cluster", "cluster": "kubernetes"}]) == {}

@@ -7,7 +7,8 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 
 from splitbrain.harness.core.errors import AccessError
-from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, AppliedChange
+from splitbrain.harness.core.events.projects import AppliedChange
+from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED
 from splitbrain.harness.run.recovery import changed_system
 from splitbrain.harness.run.recovery.changed_system import ChangedSystem, Offer
 

@@ -8,7 +8,8 @@ import pytest
 
 import splitbrain as sb
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, SET_UP_AGAIN, Backing, ServiceStorage
+from splitbrain.harness.core.events.projects import Backing, ServiceStorage
+from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, SET_UP_AGAIN
 from splitbrain.harness.run.recovery import second_set_up
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
@@ -41,7 +42,7 @@ def bring_up(tmp_path, monkeypatch):
         monkeypatch.setattr(second_set_up, "retry_hook", retry_hook)
         services = {f"db{number}": storage for number, storage in enumerate(storages)}
         events = EventLog(tmp_path / "events.jsonl")
-        events.emit("nodes", {"roles": {name: name for name in services}, "serving": list(services)})
+        events.emit("nodes", {"nodes": list(services), "roles": {name: name for name in services}, "serving": list(services)})
         events.emit(PROJECT_DOWN, {"services": msgspec.to_builtins(services)})
         system = SimpleNamespace(target=sb.Target({"ready_timeout": 1.0}), cluster=None, names=[])
         step = second_set_up.SecondSetUp(Plan("", set_up="form", via=via), system, system, events, tmp_path, open_client)

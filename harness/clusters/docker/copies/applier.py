@@ -31,12 +31,13 @@ from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.roster import ChangingCluster, Roster
 from splitbrain.harness.core.errors import SplitbrainError, Unsupported
+from splitbrain.harness.core.events.cluster import Basis, Change
+from splitbrain.harness.core.events.projects import AppliedChange
 from splitbrain.harness.core.fix_steps import Step
 from splitbrain.harness.core.masking import register_secrets
-from splitbrain.harness.core.protocols.applying import CHANGE_APPLIED, CHANGE_DOUBT, AppliedChange, ChangeFollower
+from splitbrain.harness.core.protocols.applying import CHANGE_APPLIED, CHANGE_DOUBT, ChangeFollower
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.fault_backend import Evidence, UndoEvidence
-from splitbrain.harness.core.protocols.node_changes import Basis, Change
 from splitbrain.harness.core.protocols.recreation import STEP_LIMIT_S
 from splitbrain.harness.core.protocols.server_programs import StepLogin
 from splitbrain.harness.core.protocols.target import Node

@@ -10,7 +10,7 @@ from splitbrain.harness.clusters.docker.copies.binds import BIND_KEY_PREFIX
 from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.disks_folders import get_target, list_tmpfs_points
 from splitbrain.harness.clusters.docker.copies.leaving_out import list_needed_services
-from splitbrain.harness.core.protocols.recreation import Backing
+from splitbrain.harness.core.events.projects import Backing
 
 SHARED_MEMORY = "/dev/shm"  # every container has a tmpfs there
 

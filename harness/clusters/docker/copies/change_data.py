@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.attached.data_folders import is_within
-from splitbrain.harness.core.protocols.recreation import Backing
+from splitbrain.harness.core.events.projects import Backing
 
 Inspection = Mapping[str, Any]
 

@@ -27,8 +27,8 @@ from splitbrain.harness.clusters.docker.copies.disks_folders import add_data_vol
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.folders import NON_DATA_PATH
 from splitbrain.harness.clusters.docker.volumes import create_device_volume, create_disks
+from splitbrain.harness.core.events.projects import Backing
 from splitbrain.harness.core.protocols.copies import NO_VOLUME, DiskRequest
-from splitbrain.harness.core.protocols.recreation import Backing
 
 COMPOSE_LABEL = "com.docker.compose"
 PLACEHOLDER_HASH = "placeholder"  # it differs from that of any service, so Compose replaces the container

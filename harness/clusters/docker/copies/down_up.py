@@ -28,9 +28,9 @@ from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.helper import remove_container
 from splitbrain.harness.clusters.docker.roster import list_data_mounts
 from splitbrain.harness.core.errors import SetupError, Unsupported
+from splitbrain.harness.core.events.projects import Backing, ProjectStorage, ServiceStorage
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.protocols.recreation import Backing, ProjectStorage, ServiceStorage
 from splitbrain.harness.core.protocols.target import Node
 
 Inspection = Mapping[str, Any]

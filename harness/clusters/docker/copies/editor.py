@@ -18,11 +18,12 @@ from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.roster import ChangingCluster, Roster
 from splitbrain.harness.core.errors import SetupError, Unsupported
+from splitbrain.harness.core.events.cluster import Basis, Change
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.core.protocols.node_changes import IMAGE_NEED, Basis, Change, Replacement
+from splitbrain.harness.core.protocols.node_changes import IMAGE_NEED, Replacement
 from splitbrain.harness.core.protocols.target import Node
 
 T = TypeVar("T")

@@ -20,9 +20,9 @@ from splitbrain.harness.clusters.docker.engine import RUN, Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import remove_container, run_once
 from splitbrain.harness.clusters.docker.roster import list_data_mounts
 from splitbrain.harness.core.errors import SetupError, Unsupported
+from splitbrain.harness.core.events.projects import Backing
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.node_changes import Replacement
-from splitbrain.harness.core.protocols.recreation import Backing
 
 DATA_PATH = re.compile(r"data|\bdb\b|wal|stor|^/var/lib/|^/bitnami", re.IGNORECASE)
 INLINE_FOLDERS = {"configs": "/", "secrets": "/run/secrets"}

@@ -6,7 +6,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED, Change
+from splitbrain.harness.core.events.cluster import Change
+from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.run.load.clients import Clients
 from splitbrain.harness.run.load.node_changes import NodeChanges

@@ -11,12 +11,12 @@ from splitbrain.harness.cli.commands import look_command, run_command
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core import defaults, fault_gate, registry
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.run import EarlyViolation
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EPISODES_EVENT, ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.run.progress import early_end
-from splitbrain.harness.run.progress.early_check import EarlyViolation
 from splitbrain.harness.run.progress.episode_round import shows_lost_write
 from splitbrain.harness.run.progress.live import LiveView
 from splitbrain.harness.store.plan import Plan

@@ -12,8 +12,9 @@ from splitbrain.harness.clusters.docker.copies import settings_files
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.copies.events import emit_origin
 from splitbrain.harness.clusters.docker.copies.settings_search import MAX_FILE_BYTES, search_mount
+from splitbrain.harness.core.events.projects import MissingSettings
 from splitbrain.harness.core.fix_steps import STEPS_KEY
-from splitbrain.harness.core.protocols.copies import Copy, CopySource, MissingSettings, SettingsFolder
+from splitbrain.harness.core.protocols.copies import Copy, CopySource, SettingsFolder
 from splitbrain.harness.core.protocols.original_settings import LiveSetting
 from splitbrain.harness.core.rulings import decide
 from splitbrain.harness.run.preparation.chosen_settings import ChosenSettings

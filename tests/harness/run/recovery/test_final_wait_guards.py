@@ -6,8 +6,9 @@ from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
-from splitbrain.harness.check.final_reads.final_wait import IN_SYNC, LIMIT, STANDSTILL, FinalWaitResult
+from splitbrain.harness.check.final_reads.final_wait import IN_SYNC, LIMIT, STANDSTILL
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.recovery import FinalWaitResult
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.run.recovery import final_phase, final_wait

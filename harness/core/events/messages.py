@@ -1,0 +1,36 @@
+"""The network of nodes that exchange their messages through the harness."""
+
+from __future__ import annotations
+
+from splitbrain.harness.core.events.base import Event
+
+
+class NetworkOpened(Event, frozen=True, tag="network"):
+    """The network carries messages from now on. One in simulated time has no quality."""
+
+    optional = ("latency_ms", "distribution", "loss", "seed")
+
+    says: str = ""
+    latency_ms: float | None = None
+    distribution: str | None = None
+    loss: float | None = None
+    seed: int | None = None
+
+
+class BadMessage(Event, frozen=True, tag="bad-message"):
+    """A node has violated the protocol in this way for the first time."""
+
+    node: str
+    kind: str
+    says: str
+
+
+class MessagesCounted(Event, frozen=True, tag="messages"):
+    """The numbers of messages at the end. `problems` has a node, a kind of violation, and how often it occurred."""
+
+    clients: int = 0
+    servers: int = 0
+    nodes: int = 0
+    lost: int = 0
+    not_kept: int = 0
+    problems: list[tuple[str, str, int]] = []
