@@ -28,7 +28,12 @@ def describe(mounts, **fields):
 def take_down(**services):
     """Return the erasure and the events. The services whose names begin with "db" serve the clients."""
     roles = {f"n{number}": name for number, name in enumerate(services, 1)}
-    nodes = {"event": "nodes", "roles": roles, "serving": [node for node, name in roles.items() if name.startswith("db")]}
+    nodes = {
+        "event": "nodes",
+        "nodes": list(roles),
+        "roles": roles,
+        "serving": [node for node, name in roles.items() if name.startswith("db")],
+    }
     events = [nodes, {"event": PROJECT_DOWN, **msgspec.to_builtins(ProjectStorage(services))}]
     return read_erasure(events), events
 

@@ -12,7 +12,7 @@ from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
 def record(nodes=("n1", "n2"), cache=""):
     risks = RecordedRisks([FoundRisk(NO_APPEND_ONLY_FILE, False, list(nodes))])
     return [
-        {"event": "nodes", "roles": dict.fromkeys(nodes, "redis"), "serving": list(nodes)},
+        {"event": "nodes", "nodes": list(nodes), "roles": dict.fromkeys(nodes, "redis"), "serving": list(nodes)},
         {"event": "subject", "cache": cache},
         {"event": RISKS_EVENT, **msgspec.to_builtins(risks)},
     ]

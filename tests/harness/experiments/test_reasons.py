@@ -66,6 +66,11 @@ def test_sweep_is_decided_by_the_code_of_a_miss(why, code, valid):
 )
 def test_service_name_is_used_only_if_it_means_one_node(services, names):
     containers = {f"n{number}": container for number, container in enumerate(services, 1)}
-    event = {"event": "nodes", "labels": containers, "roles": {node: services[each] for node, each in containers.items()}}
+    event = {
+        "event": "nodes",
+        "nodes": list(containers),
+        "labels": containers,
+        "roles": {node: services[each] for node, each in containers.items()},
+    }
     assert list(name_services(event["labels"], event["roles"]).values()) == names
     assert read_services([event, {"event": "cluster", "cluster": "kubernetes"}]) == {}

@@ -79,7 +79,7 @@ def test_lines_are_found_by_arrival_time(tmp_path, since):
     lines = [(at / 100, f"line {at} {'x' * 30}") for at in range(20_000)]  # 1 MB
     for node in ("n1", "n2"):
         write_log(tmp_path, node, lines, since)
-    events = [{"event": "start", "time": 0, "wall_ns": (20_000 * 86400 + since) * S}, {"event": "phase", "time": 200 * S}]
+    events = [{"event": "start", "time": 0, "wall_ns": (20_000 * 86400 + since) * S}, {"event": "phase", "phase": "end", "time": 200 * S}]
     found = list(ServiceLines(tmp_path, events).between(120 * S, 120 * S + S // 20))
     assert [(line.node, line.text.split()[1]) for line in found] == [(n, str(at)) for n in ("n1", "n2") for at in range(12_000, 12_006)]
     assert found[0].time == 120 * S
