@@ -3,8 +3,10 @@
 Breaks        retries of requests whose answer was lost, locks whose holder cannot renew them, failover of the clients themselves.
 Kinds         lost = both, requests (nodes never get them), answers (they are executed, but the client never learns it); `pairs` selects the
               clients of particular nodes. With --via, the servers' clients are the entry point and the proxies behind it.
-Mechanism     the clients connect through a relay of the run, where Linux drops incoming packets (a filter on each socket).
-Proof         the relay's own attempt to connect gets no answer. Exercised: packets of the run's clients, or answers to them, were dropped.
+Mechanism     the clients connect through a relay of the run, where Linux drops incoming packets (a filter on each socket). On
+              macOS, or without CAP_NET_ADMIN on a current kernel, it holds their bytes back instead, which leaves more outcomes unknown.
+Proof         with filters, the relay's own attempt to connect gets no answer. Exercised: packets of the run's clients, or answers to them,
+              were dropped or held back.
 Undone by     heal, the run's end, the harness's death, or expiry of the lease. A connection resumes at its next retransmission, and may
               then deliver a request that its client gave up long ago.
 Cannot reach  other traffic to a node; clients that connect in C code to addresses which they got from a server.
