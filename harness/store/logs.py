@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from splitbrain.harness.core.events.collection import AnyEvents, Events
-from splitbrain.harness.core.events.run import Started
 from splitbrain.harness.core.util.colours import strip_colours
 from splitbrain.harness.store.files import is_regular_file, list_regular_files
 
@@ -93,7 +92,7 @@ class ServiceLines:
 
     def __init__(self, folder: Path, events: AnyEvents) -> None:
         events = Events.of(events)
-        origin_ns = next((start.wall_ns - start.time for start in events.select(Started) if start.wall_ns is not None), None)
+        origin_ns = events.wall_origin_ns
         times_are_unambiguous = origin_ns is not None and events.end < DAY_NS - MAX_EARLY_NS  # a line has only the time of day
         self._start_time_of_day = (origin_ns or 0) % DAY_NS
         files = (node / SERVICE_LOG for node in _list_node_folders(folder))

@@ -7,6 +7,7 @@ from typing import Any, TypeVar, overload
 
 from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.events.codec import StoredEvent, decode_event, encode_event, get_fields
+from splitbrain.harness.core.events.run import PhaseBegan, Started
 
 A = TypeVar("A", bound=Event)
 B = TypeVar("B", bound=Event)
@@ -61,6 +62,16 @@ class Events:
     def end(self) -> int:
         """The time of the last event, or 0."""
         return self._events[-1].time if self._events else 0
+
+    @property
+    def phase_starts(self) -> dict[str, int]:
+        """The time at which each phase began. A run goes through none twice."""
+        return {event.phase: event.time for event in self.select(PhaseBegan)}
+
+    @property
+    def wall_origin_ns(self) -> int | None:
+        """The Unix time at which the run's clock began, or None if that is not recorded."""
+        return next((start.wall_ns - start.time for start in self.select(Started) if start.wall_ns is not None), None)
 
     @overload
     def select(self, a: type[A], /) -> list[A]: ...

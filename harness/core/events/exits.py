@@ -48,6 +48,11 @@ class MayExit(Event, frozen=True, tag="may-exit"):
     why: str = ""
     for_good: bool = False
 
+    @property
+    def is_damage(self) -> bool:
+        """Whether a fault has damaged or removed the nodes' files. The nodes that a run keeps may exit for good too."""
+        return self.for_good and self.token != "kept"
+
 
 class MayExitNoMore(Event, frozen=True, tag="may-exit-no-more"):
     """A fault's allowance has ended. The nodes in `running` have run throughout, and were not restarted."""

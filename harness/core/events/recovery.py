@@ -51,14 +51,19 @@ class Rejoined(Event, frozen=True, tag="rejoined"):
 
 
 class NotRecovered(Event, frozen=True, tag="not-recovered"):
-    """A node does not serve after all faults were healed. If it `is_stuck`, more time would not have helped."""
+    """A node does not serve after all faults were healed. If it `is_stuck`, more time would not have helped.
 
-    optional = ("is_stuck",)
+    `doubt` says why the failures may be no finding, and `hint` how to settle that.
+    """
+
+    optional = ("is_stuck", "doubt", "hint")
 
     node: str
     waited_s: float
     says: str
     is_stuck: bool = msgspec.field(default=False, name="stuck")
+    doubt: str = ""
+    hint: str = ""
 
 
 class NodeStuck(Event, frozen=True, tag="node-stuck"):
