@@ -7,13 +7,15 @@ failure is only a warning if it came before the run, or after a fault had damage
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, ClassVar
 
 import msgspec
 
 from splitbrain.harness.check.interface.inside import ASSERTIONS_RUN, FAILED_ASSERTION
 from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.exits import MayExit
 from splitbrain.harness.core.util.formatting import format_count, shorten
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
@@ -40,7 +42,7 @@ class Assertions:
         failures: list[AssertionRecord] = []
         excused: dict[str, list[AssertionRecord]] = {}
         for record in (record for record in records if record.is_failure):
-            excuse = _find_excuse(record, context.events)
+            excuse = _find_excuse(record, context.log)
             (excused.setdefault(excuse, []) if excuse else failures).append(record)
         unmet, unreached = find_unmet_goals(records), _find_unreached(records)
         failed = {record.message for record in records if record.is_failure}
@@ -58,18 +60,17 @@ class Assertions:
             reason = Reason("damaged-assertions", f"{ASSERTIONS_FILE} has {format_count(damaged, 'damaged line')}")
             return Verdict("unknown", reasons=[reason], facts=facts)
         for record in records:
-            if record.unreadable and not _find_excuse(record, context.events):
+            if record.unreadable and not _find_excuse(record, context.log):
                 return Verdict("unknown", reasons=[explain_unreadable(record)], facts=facts)
         return Verdict(True, facts=facts)
 
 
-def _find_excuse(failure: AssertionRecord, events: Sequence[Mapping[str, Any]]) -> str:
+def _find_excuse(failure: AssertionRecord, events: Events) -> str:
     """Return why a failure is not a finding of this run, or ""."""
     if failure.is_earlier:
         return "before the run; an SDK reports only the first failure in each process, so restart the container to see another"
-    for event in events:
-        is_damage = event["event"] == "may-exit" and event.get("for_good") and event.get("token") != "kept"
-        if is_damage and event["time"] <= failure.time and not set(failure.nodes).isdisjoint(event["nodes"]):
+    for allowance in events.select(MayExit):
+        if allowance.is_damage and allowance.time <= failure.time and not set(failure.nodes).isdisjoint(allowance.nodes):
             return "after a fault had damaged the node's files, which may be the program's way to detect that"
     return ""
 

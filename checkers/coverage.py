@@ -25,6 +25,8 @@ from collections.abc import Iterable, Sequence
 from importlib import import_module
 from typing import Any, ClassVar
 
+import msgspec
+
 from splitbrain.checkers.enough_ops import find_missing_ops
 from splitbrain.checkers.exercised import MORE_LOAD_HINT, NEVER, find_workload_gaps
 from splitbrain.checkers.gaps import Gap
@@ -38,10 +40,16 @@ from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.clusters.backends.crash_states import list_crash_states
 from splitbrain.harness.clusters.backends.damaged_files import damaged_in
 from splitbrain.harness.core.aliases import format_exclusions, format_name_list
+from splitbrain.harness.core.events.base import Damaged
+from splitbrain.harness.core.events.cluster import Backends, ClusterDescribed, LeftOut, Nodes, NodesApart, UntestedApplication
+from splitbrain.harness.core.events.codec import KINDS
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.faults import ConditionsDeclared, EpisodesEnded, IdleLine, Places
+from splitbrain.harness.core.events.load import Via
+from splitbrain.harness.core.events.run import PhaseBegan, RunLost
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.protocols.conditions import DeclaredConditions, read_declared_conditions
-from splitbrain.harness.core.protocols.points import PLACES
-from splitbrain.harness.core.protocols.schedule import EPISODE_FACTS, EPISODES_EVENT
+from splitbrain.harness.core.protocols.conditions import DeclaredConditions
+from splitbrain.harness.core.protocols.schedule import EPISODE_FACTS
 from splitbrain.harness.core.util.formatting import format_times
 from splitbrain.harness.core.verdict import CUT_SHORT, Reason, Verdict
 from splitbrain.harness.history.history import History
@@ -86,11 +94,10 @@ class Coverage:
         if _find_killed_phase(context):
             for kind in {each.kind for each in counted if each.in_place and each.end is None} & faults.keys():
                 faults[kind] |= {} if faults[kind]["exercised"] else {"why": NOT_MEASURED}
-        # An `idle-line` event reports a requested fault that was never tried. Its text says why.
-        idle_events = [event for event in context.events if event.get("event") == "idle-line"]
-        for event in idle_events:
-            if (kind_facts := faults.get(str(event.get("fault")))) and not kind_facts["why"]:
-                kind_facts["why"] = str(event.get("says"))
+        idle_lines = context.log.select(IdleLine)
+        for line in idle_lines:
+            if (kind_facts := faults.get(line.fault)) and not kind_facts["why"]:
+                kind_facts["why"] = line.says
         facts: dict[str, Any] = {
             "cluster": _describe_cluster(context),
             "faults": faults,
@@ -100,29 +107,29 @@ class Coverage:
             facts["damaged"] = damaged
         if states := list_crash_states(call.completion for call in history.calls(nemesis=True)):
             facts["crash_states"] = states
-        if left_out := [container for event in context.events if event.get("event") == "left-out" for container in event["containers"]]:
-            facts["out_of_reach"] = left_out
+        if left_out := [container for event in context.log.select(LeftOut) for container in event.containers]:
+            facts["out_of_reach"] = msgspec.to_builtins(left_out)
         facts |= _omit_proxies(outside, context)
         if affected := _list_affected(intervals, facts.get("apart", ())):
             facts["apart_affected"] = affected
         if moved := _find_primary_move(timeline, context):
             facts["primary_moved"] = moved
-        if idle_events:
-            facts["idle_lines"] = [str(event.get("says")) for event in idle_events]
+        if idle_lines:
+            facts["idle_lines"] = [line.says for line in idle_lines]
         if commands := list_commands(intervals):
             facts["commands"] = commands
         facts |= _account_for_episodes(faults, context)
         facts |= _account_for_places(context)
-        declared = read_declared_conditions(context.events)
+        declared = next((event.declared for event in context.log.select(ConditionsDeclared)), None)
         # The reason for a missed crash point also explains why its fault was never exercised.
-        missed_points = [event for event in idle_events if event.get("point")]
-        explained = {event.get("fault") for event in missed_points}
+        missed_points = [line for line in idle_lines if line.point]
+        explained = {line.fault for line in missed_points}
         unexplained = {kind: each for kind, each in faults.items() if each["exercised"] or kind not in explained}
         reasons = [
             *_explain_incomplete_run(context),
-            *(Reason("not-reached", str(event.get("says"))) for event in missed_points),
+            *(Reason("not-reached", line.says) for line in missed_points),
             *_explain_untested_faults(unexplained, context, declared),
-            *(Reason("command-not-tested", text) for text in explain_untested_commands(commands, idle_events)),
+            *(Reason("command-not-tested", text) for text in explain_untested_commands(commands, Events(idle_lines).for_users())),
         ]
         too_few = list(find_missing_ops(history, context, declared, intervals))
         gaps = [*too_few, *_find_gaps(declared, counted, history, context)]
@@ -136,41 +143,42 @@ class Coverage:
         facts["not_exercised"] = [*remarks, *_describe_lapses(faults), *forced_stops]
         if reasons:
             return Verdict("unknown", reasons=reasons, facts=facts)
-        return Verdict(True, reasons=[*_list_limits(faults, idle_events), *describe_held_logs(intervals)], facts=facts)
+        return Verdict(True, reasons=[*_list_limits(faults, idle_lines), *describe_held_logs(intervals)], facts=facts)
 
 
 def _account_for_episodes(faults: dict[str, dict[str, Any]], context: CheckContext) -> dict[str, Any]:
     """Return the facts about the run's episodes, and note in `faults` why some kinds were never attempted."""
-    episodes = next((event for event in context.events if event.get("event") == EPISODES_EVENT), None)
-    if episodes is None:
+    summaries = context.log.select_with_fields(EpisodesEnded)
+    if not summaries:
         return {}
     for facts in faults.values():
         if facts["drawn"] and not facts["asked"] and not facts["why"]:
             facts["why"] = "no episode got that far"
-    return {"episodes": {key: episodes[key] for key in EPISODE_FACTS if key in episodes}}
+    _, fields = summaries[0]
+    return {"episodes": {key: fields[key] for key in EPISODE_FACTS if key in fields}}
 
 
 def _account_for_places(context: CheckContext) -> dict[str, Any]:
     """Return the rare file operations at which a node was crashed, and the others that were seen."""
-    places = next((event for event in context.events if event.get("event") == PLACES), None)
+    places = context.log.first(Places)
     if places is None:
         return {}
-    return {"places": {"tried": list(places["tried"]), "untried": [place for place in places["seen"] if place not in places["tried"]]}}
+    return {"places": {"tried": list(places.tried), "untried": [place for place in places.seen if place not in places.tried]}}
 
 
-def _list_limits(faults: dict[str, dict[str, Any]], idle_events: Sequence[dict[str, Any]]) -> Iterable[Reason]:
+def _list_limits(faults: dict[str, dict[str, Any]], idle_lines: Sequence[IdleLine]) -> Iterable[Reason]:
     """Yield the faults and the schedule's lines that a valid verdict does not cover."""
     for kind, facts in faults.items():
         if not facts["possible"] or not facts["exercised"]:
             yield Reason(NOT_TESTED, f"{kind} was not tested", facts["why"] or "chosen at random, but never both verified and exercised")
-    for event in idle_events:
-        if faults.get(str(event.get("fault")), {}).get("why") != event.get("says"):
-            yield Reason("idle-line", str(event.get("says")))
+    for line in idle_lines:
+        if faults.get(line.fault, {}).get("why") != line.says:
+            yield Reason("idle-line", line.says)
 
 
 def _omit_proxies(outside: dict[str, Any], context: CheckContext) -> dict[str, Any]:
     """Return the facts about other services without those that carried the load (--via), which were thus tested."""
-    proxies = {node for event in context.events if event.get("event") == "via" for node in event.get("proxies", ())}
+    proxies = {node for event in context.log.select(Via) for node in event.proxies}
     if "apart" not in outside:
         return outside
     return outside | {"apart": {node: why for node, why in outside["apart"].items() if node not in proxies}}
@@ -185,13 +193,14 @@ def _list_affected(intervals: Sequence[FaultInterval], nodes: Iterable[str]) -> 
 def _describe_other_services(context: CheckContext) -> dict[str, Any]:
     """Return the facts about an attached project's nodes outside the target ("apart"), and its untested "application"."""
     facts: dict[str, Any] = {}
-    for event in context.events:
-        if event.get("event") == "apart":
-            facts["apart"] = event["nodes"]
-        if event.get("event") == "application":
-            facts["application"] = event["services"]
-        if event.get("event") == "backends":  # faults can select backends too
-            facts["apart"] = {node: why for node, why in facts.get("apart", {}).items() if node not in event["nodes"]}
+    for event in context.log:
+        match event:
+            case NodesApart():
+                facts["apart"] = event.nodes
+            case UntestedApplication():
+                facts["application"] = event.services
+            case Backends():  # faults can select backends too
+                facts["apart"] = {node: why for node, why in facts.get("apart", {}).items() if node not in event.nodes}
     return facts
 
 
@@ -260,14 +269,16 @@ def _describe_forced_stops(intervals: Sequence[FaultInterval]) -> Iterable[str]:
 
 def _describe_cluster(context: CheckContext) -> str:
     """Return the cluster's description of itself."""
-    cluster_event = next((event for event in context.events if event.get("event") == "cluster"), {})
-    return f"{cluster_event['cluster']}: {cluster_event['says']}" if "says" in cluster_event else str(cluster_event.get("cluster", ""))
+    cluster = context.log.first(ClusterDescribed)
+    if cluster is None:
+        return ""
+    return f"{cluster.cluster}: {cluster.says}" if cluster.says else cluster.cluster
 
 
 def _find_primary_move(timeline: Timeline, context: CheckContext) -> dict[str, Any]:
     """Return an attached system's primaries before and after the run, or {} if they are the same or the system ends with the run."""
-    cluster = next((event for event in context.events if event.get("event") == "cluster"), {})
-    attached = cluster.get("mode") == "attached" and not cluster.get("disposable")
+    cluster = context.log.first(ClusterDescribed)
+    attached = cluster is not None and cluster.mode == "attached" and not cluster.disposable
     if not attached or not timeline.polls.seen:
         return {}
     before, now = timeline.polls.seen[0].primaries, timeline.polls.seen[-1].primaries
@@ -276,7 +287,7 @@ def _find_primary_move(timeline: Timeline, context: CheckContext) -> dict[str, A
 
 def _find_killed_phase(context: CheckContext) -> str:
     """Return the phase in which the run was killed, or "" if it finished."""
-    begun = [str(event["phase"]) for event in context.events if event.get("event") == "phase"]
+    begun = [event.phase for event in context.log.select(PhaseBegan)]
     return "" if not begun or "end" in begun else begun[-1]
 
 
@@ -284,18 +295,20 @@ def _explain_incomplete_run(context: CheckContext) -> Iterable[Reason]:
     """Yield the reasons why the run or its record is incomplete."""
     if phase := _find_killed_phase(context):
         yield Reason("killed", f"the run was killed during its `{phase}` phase")
-    for event in context.events:
-        if event.get("event") == "lost":
-            yield Reason(CUT_SHORT, "the run was cut short", str(event.get("says")))
-        if event.get("event") == "damaged":
-            yield Reason("damaged-record", f"{event.get('says')}, and its content is unknown")
+    for event in context.log:
+        match event:
+            case RunLost():
+                yield Reason(CUT_SHORT, "the run was cut short", event.says)
+            case Damaged() if KINDS.get(event.kind) is not ConditionsDeclared:  # another release's conditions give way to the defaults
+                yield Reason("damaged-record", f"{event.says}, and its content is unknown")
 
 
 def _explain_untested_faults(
     faults: dict[str, dict[str, Any]], context: CheckContext, declared: DeclaredConditions | None
 ) -> Iterable[Reason]:
     """Yield a reason for each requested fault that the run did not test."""
-    nodes = next((event["nodes"] for event in context.events if event.get("event") == "nodes"), ())
+    at_start = context.log.first(Nodes)
+    is_single_node = at_start is not None and len(at_start.nodes) == 1
     explained: set[str] = set()
     for why, kinds in _group_unverified_faults(faults).items():
         explained.update(kinds)
@@ -313,7 +326,7 @@ def _explain_untested_faults(
         if not facts["exercised"] and not facts["drawn"]:
             explained.add(kind)
             hint = SKIPPED_HINT if facts.get("all_skipped") else ""
-            if kind == "partition" and len(nodes) == 1:
+            if kind == "partition" and is_single_node:
                 instead = (
                     "--nemesis clients partitions it from its clients"
                     if declared is None or declared.sockets

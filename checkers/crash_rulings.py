@@ -13,7 +13,10 @@ from enum import Enum, auto
 
 from splitbrain.checkers.crash_scene import NOTICING_NS, CrashScene
 from splitbrain.checkers.crash_signs import Death
-from splitbrain.checkers.process_ends import BURST_NS, SECOND, Event, ProcessEnd
+from splitbrain.checkers.process_ends import BURST_NS, SECOND, ProcessEnd
+from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.exits import MayExit, MayExitNoMore
 
 STOPPING_NS = 2 * SECOND
 
@@ -64,7 +67,7 @@ def _rule(end: ProcessEnd, allowed: set[Ruling], scene: CrashScene) -> Ruling:
 
 def _is_too_recent(end: ProcessEnd, scene: CrashScene) -> bool:
     """A run in progress stores its faults and its probes a little later than its logs."""
-    return scene.is_unfinished and bool(scene.events[-1]["time"] < end.time + NOTICING_NS)
+    return scene.is_unfinished and scene.events.end < end.time + NOTICING_NS
 
 
 def _is_being_ended(end: ProcessEnd, scene: CrashScene) -> bool:
@@ -87,40 +90,38 @@ def _rule_on_application(end: ProcessEnd, scene: CrashScene) -> Ruling:
     if not scene.was_database_down(end.time):
         return Ruling.NOTHING if end.may_restart and _is_too_recent(end, scene) else Ruling.FINDING
     if not end.may_restart:
-        return Ruling.UNRESTARTED if "restarts" in end.event else Ruling.FINDING  # not every cluster records restarts
+        is_recorded = end.exit is not None and end.exit.restarts is not None  # not every cluster records restarts
+        return Ruling.UNRESTARTED if is_recorded else Ruling.FINDING
     if scene.has_served(end.node, end.time + BURST_NS):  # the old process's last answers may arrive after its end
         return Ruling.RESTARTED
     return Ruling.NOTHING if scene.is_unfinished else Ruling.UNRESTARTED
 
 
-def _pair_with_allowances(ends: Sequence[ProcessEnd], events: Sequence[Event]) -> Iterator[tuple[ProcessEnd, set[str]]]:
+def _pair_with_allowances(ends: Sequence[ProcessEnd], events: Events) -> Iterator[tuple[ProcessEnd, set[str]]]:
     """Yield each end with the ids of the faults under which its node may exit."""
-    allowances: dict[str, Event] = {}  # by fault id
+    allowances: dict[str, MayExit] = {}  # by fault id
     stopping: dict[str, tuple[str, int]] = {}  # node -> a fault id, and until when it may still exit from an error that the fault caused
     for entry in _interleave(ends, events):
-        if isinstance(entry, ProcessEnd):
-            tokens = {token for token, allowance in allowances.items() if entry.node in allowance["nodes"]}
-            token, until = stopping.get(entry.node, ("", -1))
-            if entry.time <= until:
-                tokens.add(token)
-            if not entry.signs:  # the next process has not met the fault
-                stopping.pop(entry.node, None)
-            yield entry, tokens
-        elif entry.get("event") == "may-exit":
-            allowances[entry["token"]] = entry
-        elif entry.get("event") == "may-exit-no-more" and not allowances.get(entry["token"], {}).get("for_good"):
-            allowances.pop(entry["token"], None)
-            for node in entry.get("running", ()):
-                stopping[node] = entry["token"], entry["time"] + STOPPING_NS
+        match entry:
+            case ProcessEnd():
+                tokens = {token for token, allowance in allowances.items() if entry.node in allowance.nodes}
+                token, until = stopping.get(entry.node, ("", -1))
+                if entry.time <= until:
+                    tokens.add(token)
+                if not entry.signs:  # the next process has not met the fault
+                    stopping.pop(entry.node, None)
+                yield entry, tokens
+            case MayExit():
+                allowances[entry.token] = entry
+            case MayExitNoMore() if not (entry.token in allowances and allowances[entry.token].for_good):
+                allowances.pop(entry.token, None)
+                for node in entry.running:
+                    stopping[node] = entry.token, entry.time + STOPPING_NS
 
 
-def _interleave(ends: Sequence[ProcessEnd], events: Sequence[Event]) -> Iterator[ProcessEnd | Event]:
+def _interleave(ends: Sequence[ProcessEnd], events: Events) -> Iterator[ProcessEnd | Event]:
     """Put the ends among the other events. An exit that has no time of its own keeps the place of its event."""
-    in_place = {id(end.event): end for end in ends if end.time == end.event.get("time")}
-    dated = [end for end in ends if id(end.event) not in in_place]
+    in_place = {id(end.exit): end for end in ends if end.exit is not None and end.time == end.exit.time}
+    dated = [end for end in ends if id(end.exit) not in in_place]
     entries: list[ProcessEnd | Event] = [in_place.get(id(event), event) for event in events]
-    yield from heapq.merge(entries, dated, key=_get_time)
-
-
-def _get_time(entry: ProcessEnd | Event) -> int:
-    return entry.time if isinstance(entry, ProcessEnd) else int(entry.get("time", 0))
+    yield from heapq.merge(entries, dated, key=lambda entry: entry.time)

@@ -8,15 +8,17 @@ from collections import defaultdict
 from collections.abc import Sequence
 from functools import cached_property
 
-from splitbrain.checkers.process_ends import BURST_NS, SECOND, Event
+from splitbrain.checkers.process_ends import BURST_NS, SECOND
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.intervals import (
     FaultInterval,
     get_affected_nodes,
     get_struck_nodes,
 )
-from splitbrain.harness.core.behind import PROBED_EVENT, list_application_nodes
+from splitbrain.harness.core.behind import list_application_nodes
 from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.core.events.exits import MayExit
+from splitbrain.harness.core.events.load import DatabaseProbed
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.history.history import History
 
@@ -32,9 +34,9 @@ class CrashScene:
 
     def __init__(self, history: History, context: CheckContext) -> None:
         self._history, self._context = history, context
-        self.events: Sequence[Event] = context.events
+        self.events = context.log
         self.is_unfinished = context.unfinished
-        self.application_nodes = list_application_nodes(context.events)
+        self.application_nodes = list_application_nodes(context.log)
 
     @cached_property
     def faults(self) -> list[FaultInterval]:
@@ -62,7 +64,7 @@ class CrashScene:
 
     @cached_property
     def _failed_probes(self) -> list[int]:
-        probes = (probe for event in self.events if event.get("event") == PROBED_EVENT for probe in event["probes"])
+        probes = (probe for event in self.events.select(DatabaseProbed) for probe in event.probes)
         return sorted(time for start, end, is_ok in probes if not is_ok for time in (start, end))
 
     @cached_property
@@ -79,15 +81,11 @@ class CrashScene:
                     endings[node].append(fault)
         return endings
 
-    @cached_property
-    def _allowances(self) -> list[Event]:
-        return [event for event in self.events if event.get("event") == "may-exit"]
-
     def has_interfered(self, node: str, begin: int, end: int) -> bool:
         """Return whether a fault that ends the node's process, or allows it to exit, came between two times."""
         if any(fault.in_place and begin < fault.certain[0] < end - BURST_NS for fault in self.list_endings(node)):
             return True
-        return any(begin < event["time"] < end and node in event["nodes"] for event in self._allowances)
+        return any(begin < allowance.time < end and node in allowance.nodes for allowance in self.events.select(MayExit))
 
     def list_endings(self, node: str) -> list[FaultInterval]:
         """Return the faults that ended the node's processes."""

@@ -7,15 +7,16 @@ from collections import defaultdict, deque
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from splitbrain.checkers.crash_lines import MAX_TRACE_LINES, CrashLine, find_crash_line, quote_crash_line
 from splitbrain.checkers.crash_rulings import FINDINGS, Ruling, rule_on_ends
 from splitbrain.checkers.crash_scene import CrashScene
 from splitbrain.checkers.crash_signs import Death, Sign
-from splitbrain.checkers.process_ends import BURST_NS, CRASH, MAX_AGE_NS, RECENT_NS, ProcessEnd, list_process_ends, read_signs
+from splitbrain.checkers.process_ends import BURST_NS, MAX_AGE_NS, RECENT_NS, ProcessEnd, list_process_ends, read_signs
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.check.safeguards.dead_answers import EXIT_EVENTS
+from splitbrain.harness.core.events.cluster import NodeChanged
+from splitbrain.harness.core.events.exits import ExitApart, ExitByOthers, NodeExit
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.logs import PlacedLine
@@ -25,30 +26,25 @@ MAX_LINES, MAX_CHARS = 100_000, 100_000_000  # of the last output that is search
 
 
 class Crash(NamedTuple):
-    """A crash, with the fields of an exit event. If the log has its `reason`, that is in `line`. If it `is_inside`, its node lived on."""
+    """A crash, which has no `exit` if its node lived on. If the log has its `reason`, that is in `line`."""
 
-    event: Mapping[str, Any]
+    node: str
+    time: int
+    exit: NodeExit | None
     reason: CrashLine | None = None
     line: PlacedLine | None = None
-    is_inside: bool = False
 
     @property
-    def node(self) -> str:
-        """The node that crashed."""
-        return str(self.event.get("node"))
-
-    @property
-    def time(self) -> int:
-        """When the process ended."""
-        return int(self.event["time"])
+    def code(self) -> int | None:
+        """The exit code, if there is one."""
+        return None if self.exit is None else self.exit.code
 
     @property
     def kind(self) -> str | None:
         """What is equal for the crashes from one bug."""
         if self.reason is not None:
             return self.reason.signature
-        code = self.event.get("code")
-        return None if code is None else f"exit code {code}"
+        return None if self.code is None else f"exit code {self.code}"
 
 
 def list_crashes(history: History, context: CheckContext) -> list[ProcessEnd]:
@@ -63,8 +59,8 @@ class CrashEvidence:
         self._logs = context.service_lines
         self.scene = CrashScene(history, context)
         if signs is None:
-            signs = read_signs(self._logs, context.events)
-        ends = list_process_ends(context.events, signs, self.scene.has_interfered)
+            signs = read_signs(self._logs, context.log)
+        ends = list_process_ends(context.log, signs, self.scene.has_interfered)
         self._rulings = list(rule_on_ends(ends, self.scene))
 
     def list_ends(self, *rulings: Ruling) -> list[ProcessEnd]:
@@ -73,15 +69,15 @@ class CrashEvidence:
 
     def explain(self, end: ProcessEnd) -> Crash:
         """Return an end with the reason that its own process logged, if it did."""
-        event = {**end.event, "node": end.node, "time": end.time}
+        crash = Crash(end.node, end.time, end.exit)
         if end.signs:
-            return Crash(event, *self._explain_signs(end), is_inside=True)
+            return Crash(end.node, end.time, None, *self._explain_signs(end))
         if end.death is Death.KILLED:  # it got no chance to say anything, so it had survived whatever it logged
-            return Crash(event)
+            return crash
         lines = self._read_lines(end, end.time - MAX_AGE_NS, end.output_end + LOG_DELAY_NS)
         first_recent = bisect_left(lines, end.time - RECENT_NS, key=lambda line: line.time)
         reason = find_crash_line([line.text for line in lines], first_recent)
-        return Crash(event) if reason is None else Crash(event, reason, lines[reason.position])
+        return crash if reason is None else crash._replace(reason=reason, line=lines[reason.position])
 
     def _explain_signs(self, end: ProcessEnd) -> tuple[CrashLine, PlacedLine]:
         """A signal from outside is its own reason. Otherwise the process has usually logged a better one than the sign."""
@@ -105,9 +101,8 @@ class CrashEvidence:
     def _boundaries(self) -> dict[str, list[int]]:
         """Node -> the times at which the output of one process is over."""
         boundaries = defaultdict(list)
-        for event in self.scene.events:
-            if event.get("event") in EXIT_EVENTS and event["event"] != CRASH:
-                boundaries[str(event.get("node"))].append(event["time"] + LOG_DELAY_NS)
+        for event in self.scene.events.select(ExitByOthers, ExitApart, NodeChanged):
+            boundaries[event.node].append(event.time + LOG_DELAY_NS)
         for end, _ in self._rulings:
             if not end.signs:
                 boundaries[end.node].append(end.output_end + LOG_DELAY_NS)

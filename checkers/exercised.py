@@ -14,7 +14,8 @@ from typing import Any
 from splitbrain.checkers.gaps import Gap, describe_gap
 from splitbrain.harness.check.final_reads.final_refusals import find_excused_followers
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.not_leader import LEADER_READS_EVENT
+from splitbrain.harness.core.events.load import ClientsConfigured, FixedLoad, LeaderReads, Via
+from splitbrain.harness.core.events.recovery import Retired
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition, default_conditions
 from splitbrain.harness.core.util.formatting import format_count
@@ -34,7 +35,7 @@ def find_workload_gaps(conditions: Sequence[WorkloadCondition] | None, history: 
     if conditions is None:
         sample = islice(history.where(history.outline.of_clients(INVOKE)), SAMPLE_LINES)
         conditions = default_conditions(_collect_names(sample))
-    threads = next((event.get("threads", 0) for event in context.events if event.get("event") == "clients"), 0)
+    threads = next((event.threads for event in context.log.select(ClientsConfigured)), 0)
     for condition in conditions:
         if isinstance(condition, FinalRead):
             if missing_nodes := nodes_without_final(condition.f, 1, history, context):
@@ -45,7 +46,7 @@ def find_workload_gaps(conditions: Sequence[WorkloadCondition] | None, history: 
             count, text, too_few_clients = _count_capped(find_overlaps(ops, condition)), _describe_overlap(condition), threads == 1
         else:
             load_nodes = get_entry_nodes(context) or context.nodes
-            only_leader_reads = any(event.get("event") == LEADER_READS_EVENT for event in context.events)
+            only_leader_reads = context.log.has(LeaderReads)
             across_nodes = len(load_nodes) > 1 and not only_leader_reads
             ops = _select(history, condition.writes, condition.reads, final_start(context) if condition.under_load else NEVER)
             count, text = _count_capped(find_reads_after_writes(ops, condition, across_nodes)), _describe_read(condition, across_nodes)
@@ -60,12 +61,13 @@ def find_workload_gaps(conditions: Sequence[WorkloadCondition] | None, history: 
 
 def get_entry_nodes(context: CheckContext) -> list[str]:
     """Return the nodes of the entry point through which the load went, or [] if it went to the servers."""
-    return next((list(event["nodes"]) for event in context.events if event.get("event") == "via"), [])
+    via = context.log.first(Via)
+    return list(via.nodes) if via else []
 
 
 def has_fixed_load(context: CheckContext) -> bool:
     """Return whether the run's command prescribes its load, however small, as Maelstrom's does."""
-    return any(event.get("event") == "fixed-load" for event in context.events)
+    return context.log.has(FixedLoad)
 
 
 def final_start(context: CheckContext) -> int:
@@ -77,7 +79,7 @@ def nodes_without_final(f: str, least: int, history: History, context: CheckCont
     """Return the nodes on which `f` succeeded fewer than `least` times in the final phase, except followers that refuse it."""
     outline = history.outline
     per_node = outline.counted(outline.node[outline.of_clients(OK) & outline.named(f) & (outline.time >= final_start(context))])
-    retired = {node for event in context.events if event.get("event") == "retired" for node in event["nodes"]}
+    retired = {node for event in context.log.select(Retired) for node in event.nodes}
     missing = [node for node in context.nodes if per_node.get(node, 0) < least and node not in retired]
     if not missing:
         return []

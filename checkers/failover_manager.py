@@ -62,7 +62,7 @@ def _find_doubt(missed: AnsweredFault, context: CheckContext) -> tuple[str, str]
         return None
     if diagnosis.doubt:
         return diagnosis.doubt, LOG_HINT
-    if is_wait_spoiled(context.events, missed.began, missed.healed):
+    if is_wait_spoiled(context.log, missed.began, missed.healed):
         return "the machine was overloaded", OVERLOAD_HINT
     if inquiry.unseen:
         return f"{', '.join(inquiry.unseen)} did not answer all polls", "see the logs, or repeat the run"

@@ -13,19 +13,20 @@ machine was overloaded for much of the wait, unless the node was stuck at an err
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from splitbrain.checkers.crash_rulings import FINDINGS
 from splitbrain.checkers.crashes import CrashEvidence
-from splitbrain.harness.check.final_reads.final_wait import FINAL_CUT_EVENT
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.intervals import FaultInterval, format_fault_phrase, get_struck_nodes
 from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.core.events import recovery
+from splitbrain.harness.core.events.cluster import ClusterDescribed
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.exits import MayExit, StartFailed
+from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
 from splitbrain.harness.core.overload import OVERLOAD_HINT, is_wait_spoiled
-from splitbrain.harness.core.protocols.full_disk import RESTART_EVENT, RESTART_REFUSED_EVENT
-from splitbrain.harness.core.service import STUCK_EVENT
 from splitbrain.harness.core.urls import URL_CLUSTER
 from splitbrain.harness.core.util.log_tail import LAST_LINE_MARKER
 from splitbrain.harness.core.util.node_labels import LOGGED_MARKER
@@ -45,38 +46,39 @@ class NotRecovered:
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with one anomaly per node that did not recover."""
-        damaged = {node for event in context.events if event.get("event") == "may-exit" and event["for_good"] for node in event["nodes"]}
-        damaged |= {node for event in context.events if event.get("event") == "retired" for node in event["nodes"]}
-        first_reports: dict[str, Mapping[str, Any]] = {}  # a fault may report a node before the run's own wait does
-        for event in context.events:
-            if event.get("event") == "not-recovered" and event["node"] not in damaged:
-                first_reports.setdefault(event["node"], event)
+        events = context.log
+        damaged = {node for allowance in events.select(MayExit) if allowance.for_good for node in allowance.nodes}
+        damaged |= {node for event in events.select(recovery.Retired) for node in event.nodes}
+        waits = events.select(recovery.NotRecovered)
+        first_reports: dict[str, recovery.NotRecovered] = {}  # a fault may report a node before the run's own wait does
+        for wait in waits:
+            if wait.node not in damaged:
+                first_reports.setdefault(wait.node, wait)
         anomalies = [_describe_node(event, history, context) for event in first_reports.values()]
         heal = find_final_heal(history)
         down_nodes = [anomaly.witness["node"] for anomaly in anomalies]
         if down_nodes and (remaining := _describe_remaining_faults(heal, context, down_nodes)):
             headline = f"{', '.join(down_nodes)} did not recover, which is inconclusive because not all faults could be healed"
             return Verdict.unknown("not-healed", headline, remaining)
-        if anomalies and any(event.get("event") == "cluster" and event.get("cluster") == URL_CLUSTER for event in context.events):
+        if anomalies and any(event.cluster == URL_CLUSTER for event in events.select(ClusterDescribed)):
             headline = f"{', '.join(down_nodes)} did not serve at the end, and a run by URL cannot tell why"
             return Verdict.unknown("recovery-undecided", headline, anomalies[0].witness["says"])
-        waits = [event for event in context.events if event.get("event") == "not-recovered"]
-        is_any_stuck = any("line" in anomaly.witness for anomaly in anomalies) or any(wait.get("stuck") for wait in waits)
-        if anomalies and not is_any_stuck and _was_machine_overloaded(context):
+        is_any_stuck = any("line" in anomaly.witness for anomaly in anomalies) or any(wait.is_stuck for wait in waits)
+        if anomalies and not is_any_stuck and _was_machine_overloaded(events):
             headline = f"{', '.join(down_nodes)} did not recover in time, but the machine was overloaded"
             return Verdict.unknown("recovery-undecided", headline, anomalies[0].witness["says"], OVERLOAD_HINT)
-        if anomalies and all("doubt" in wait for wait in waits):
-            headline = f"requests to {', '.join(down_nodes)} still failed at the end, but {waits[0]['doubt']}"
-            return Verdict.unknown("recovery-undecided", headline, waits[0]["says"], waits[0]["hint"])
+        if anomalies and all(wait.doubt for wait in waits):
+            headline = f"requests to {', '.join(down_nodes)} still failed at the end, but {waits[0].doubt}"
+            return Verdict.unknown("recovery-undecided", headline, waits[0].says, waits[0].hint)
         if anomalies:
             return Verdict(False, anomalies=anomalies, counts={"not-recovered": len(anomalies)})
         if not context.is_run:
             return Verdict(True)
-        if any(event.get("event") == FINAL_CUT_EVENT for event in context.events):
+        if events.has(recovery.FinalReadsCut):
             return Verdict.unknown("no-final-read", "the run was interrupted before it had checked the nodes and their data")
-        if refusal := next((event for event in context.events if event.get("event") == RESTART_REFUSED_EVENT), None):
-            headline = f"{', '.join(refusal['nodes'])} could not be restarted after the full disk, so a damaged file would not show"
-            return Verdict.unknown("recovery-undecided", headline, refusal["says"])
+        if refusal := events.first(recovery.RestartRefused):
+            headline = f"{', '.join(refusal.nodes)} could not be restarted after the full disk, so a damaged file would not show"
+            return Verdict.unknown("recovery-undecided", headline, refusal.says)
         if heal is None:
             return Verdict.unknown("not-healed", "the run ended before all faults were healed and every node was checked for recovery")
         if heal.type != OK:
@@ -84,27 +86,28 @@ class NotRecovered:
         return Verdict(True)
 
 
-def _describe_node(event: Mapping[str, Any], history: History, context: CheckContext) -> Anomaly:
+def _describe_node(event: recovery.NotRecovered, history: History, context: CheckContext) -> Anomaly:
     """Return the anomaly for an event `not-recovered`."""
-    node, witness = event["node"], {key: event[key] for key in ("node", "waited_s", "says")}
-    stuck: Mapping[str, Any] = next((each for each in context.events if each.get("event") == STUCK_EVENT and each["node"] == node), {})
-    fault = _find_breaking_fault(node, stuck.get("of"), history, context)
+    node = event.node
+    witness: dict[str, Any] = {"node": node, "waited_s": event.waited_s, "says": event.says}
+    stuck = next((each for each in context.log.select(recovery.NodeStuck) if each.node == node), None)
+    fault = _find_breaking_fault(node, stuck.of if stuck else None, history, context)
     if fault is not None:
         witness["after"] = format_fault_phrase(fault)
-    if event.get("stuck"):
+    if event.is_stuck:
         witness["stuck"] = True
-    state, has_quote, _ = event["says"].partition(LAST_LINE_MARKER)
+    state, has_quote, _ = event.says.partition(LAST_LINE_MARKER)
     if stuck:
-        witness |= {"line": stuck["line"], "says": stuck["says"]}
+        witness |= {"line": stuck.line, "says": stuck.says}
     elif has_quote and (reason := _find_crash_reason(node, history, context)):  # a crash report often ends with general advice
         witness["says"] = f"{state}; at its last crash it{LOGGED_MARKER}{reason}"
-    if any(each.get("event") == RESTART_EVENT for each in context.events):  # all nodes served before that
+    if context.log.has(recovery.Restarted):  # all nodes served before that
         message = f"{node} served again after the full disk, but not after the clean restart that followed"
     elif stuck:
         message = f"{node} never served again" + (f" after the {witness['after']}" if fault is not None else "")
     else:
-        healed_s = max(0.0, event["time"] / 1e9 - event["waited_s"])
-        message = f"{node} did not recover within {event['waited_s']:g} s after all faults were healed ({healed_s:.1f} s into the run)"
+        healed_s = max(0.0, event.time / 1e9 - event.waited_s)
+        message = f"{node} did not recover within {event.waited_s:g} s after all faults were healed ({healed_s:.1f} s into the run)"
         if fault is not None:
             message += f", and had not served since the {witness['after']}"
     return Anomaly("not-recovered", f"{message}: {witness['says']}", witness=witness)
@@ -138,9 +141,8 @@ def _find_breaking_fault(node: str, noticed_after: int | None, history: History,
     return next((fault for fault in overlapping if node in get_struck_nodes(fault.value)), first)
 
 
-def _was_machine_overloaded(context: CheckContext) -> bool:
-    waits = (event for event in context.events if event.get("event") == "not-recovered")
-    return all(is_wait_spoiled(context.events, wait["time"] - wait["waited_s"] * 1e9, wait["time"]) for wait in waits)
+def _was_machine_overloaded(events: Events) -> bool:
+    return all(is_wait_spoiled(events, wait.time - wait.waited_s * 1e9, wait.time) for wait in events.select(recovery.NotRecovered))
 
 
 def find_final_heal(history: History) -> Op | None:
@@ -160,8 +162,10 @@ def _describe_remaining_faults(heal: Op | None, context: CheckContext, down_node
     # The other nodes may depend on one that was not started, even if it is not probed itself.
     missing_nodes = {*down_nodes, *evidence.get("not_started", ())}
     healing = False
-    for event in context.events:
-        healing = healing or (event.get("event") == "phase" and event.get("phase") == "heal")
-        if healing and event.get("event") == "start-failed" and event.get("node") in missing_nodes:  # Docker, not the service, failed
-            remaining.append(str(event.get("says")))
+    for event in context.log:
+        match event:
+            case PhaseBegan(phase="heal"):
+                healing = True
+            case StartFailed() if healing and event.node in missing_nodes:  # Docker, not the service, failed
+                remaining.append(event.says)
     return "; ".join(dict.fromkeys(remaining))

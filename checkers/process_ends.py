@@ -6,12 +6,15 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from splitbrain.checkers.crash_signs import Death, Sign, find_signs
 from splitbrain.harness.core.behind import list_application_nodes
 from splitbrain.harness.core.crash_codes import ABORT_CODES, SIGKILL_CODES, TRAP_CODES
-from splitbrain.harness.core.util.node_labels import find_nodes_event
+from splitbrain.harness.core.events.cluster import Nodes, NodesApart
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.exits import ExitByOthers, NodeExit, UnexpectedExit
+from splitbrain.harness.core.events.run import PhaseBegan, Started
 from splitbrain.harness.store.logs import DAY_NS, ServiceLines
 
 CRASH = "unexpected-exit"
@@ -21,12 +24,11 @@ BURST_NS = SECOND // 2  # within which several processes report one crash
 ORDER_NS = 10 * SECOND  # within which a manager kills what it has said it would end
 MAX_SIGNS = 10_000  # of one node
 SETUP_PHASES, TEARDOWN_PHASES = ("cluster-up", "target-up"), ("kept", "down", "end")
-Event = Mapping[str, Any]
 Interference = Callable[[str, int, int], bool]  # whether a fault that may end a node's process began between two times
 
 
 class ProcessEnd(NamedTuple):
-    """An exit with its `event`, or a crash inside a surviving node with its `signs`.
+    """An `exit`, or a crash inside a surviving node with its `signs`.
 
     `time` is when the process ended, and `output_end` when its output did.
     """
@@ -34,30 +36,30 @@ class ProcessEnd(NamedTuple):
     node: str
     time: int
     output_end: int
-    event: Event
+    exit: NodeExit | None
     signs: Sequence[Sign] = ()
 
     @property
     def may_restart(self) -> bool:
         """Whether a restart policy, or a parent that lives on, can start the process again."""
-        return bool(self.signs or self.event.get("restarts"))
+        return bool(self.signs or (self.exit and self.exit.restarts))
 
     @property
     def death(self) -> Death | None:
         """How the process ended, or None for an ordinary exit code."""
-        if self.signs:
+        if self.exit is None:
             return max(sign.form.death for sign in self.signs)
         deaths = ((TRAP_CODES, Death.TRAPPED), (ABORT_CODES, Death.ABORTED), (SIGKILL_CODES, Death.KILLED))
-        return next((death for codes, death in deaths if self.event.get("code") in codes), None)
+        return next((death for codes, death in deaths if self.exit.code in codes), None)
 
 
-def read_signs(logs: ServiceLines | None, events: Sequence[Event], since: int = 0) -> dict[str, list[Sign]]:
+def read_signs(logs: ServiceLines | None, events: Events, since: int = 0) -> dict[str, list[Sign]]:
     """Return the signs of each node under test, from the beginning of the load until the teardown. Earlier lines may be of any age."""
-    phases = [event for event in events if event.get("event") == "phase"]
-    begin = next((event["time"] for event in phases if event["phase"] not in SETUP_PHASES), None)
+    phases = events.select(PhaseBegan)
+    begin = next((event.time for event in phases if event.phase not in SETUP_PHASES), None)
     if logs is None or begin is None:
         return {}
-    end = next((event["time"] for event in phases if event["phase"] in TEARDOWN_PHASES), DAY_NS)
+    end = next((event.time for event in phases if event.phase in TEARDOWN_PHASES), DAY_NS)
     signs = {}
     for node in _list_tested_nodes(events):
         with suppress(OSError):
@@ -65,36 +67,36 @@ def read_signs(logs: ServiceLines | None, events: Sequence[Event], since: int = 
     return signs
 
 
-def _list_tested_nodes(events: Sequence[Event]) -> list[str]:
+def _list_tested_nodes(events: Events) -> list[str]:
     """Return the nodes whose exit would be a finding."""
-    unused = {node for event in events if event.get("event") == "apart" for node in event.get("nodes", ())}
+    unused = {node for event in events.select(NodesApart) for node in event.nodes}
     unused.difference_update(list_application_nodes(events))
-    return [node for node in find_nodes_event(events).get("nodes", ()) if node not in unused]
+    latest = events.last(Nodes)
+    return [] if latest is None else [node for node in latest.nodes if node not in unused]
 
 
-def list_process_ends(events: Sequence[Event], signs: Mapping[str, Sequence[Sign]], has_interfered: Interference) -> list[ProcessEnd]:
+def list_process_ends(events: Events, signs: Mapping[str, Sequence[Sign]], has_interfered: Interference) -> list[ProcessEnd]:
     """Return the ends in order of time. A crash that is both logged and followed by an exit is listed once, as the exit."""
-    start = next((event for event in events if event.get("event") == "start"), {})
-    exits = [_read_exit(event, start) for event in events if event.get("event") in (CRASH, "exit-by-others")]
-    ends = [end for end in exits if end.event["event"] == CRASH]
+    start = events.first(Started)
+    exits = [_read_exit(event, start) for event in events.select(UnexpectedExit, ExitByOthers)]
+    ends = [end for end in exits if isinstance(end.exit, UnexpectedExit)]
     for node, node_signs in signs.items():
         groups = _drop_exited(_group_signs(node_signs), [end for end in exits if end.node == node], has_interfered)
-        ends += [ProcessEnd(node, group[0].line.time, group[-1].line.time, {}, group) for group in groups]
+        ends += [ProcessEnd(node, group[0].line.time, group[-1].line.time, None, group) for group in groups]
     return sorted(ends, key=lambda end: end.time)
 
 
-def _read_exit(event: Event, start: Event) -> ProcessEnd:
+def _read_exit(event: NodeExit, start: Started | None) -> ProcessEnd:
     """On a busy machine, an exit is reported long after it happened. By then, a restart policy may have started the next process."""
-    output_end = _read_time(event, "closed_wall_ns", start) if event.get("restarts") else event["time"]
-    return ProcessEnd(str(event.get("node")), _read_time(event, "ended_wall_ns", start), output_end, event)
+    output_end = _convert_time(event.closed_wall_ns, event, start) if event.restarts else event.time
+    return ProcessEnd(event.node, _convert_time(event.ended_wall_ns, event, start), output_end, event)
 
 
-def _read_time(event: Event, field: str, start: Event) -> int:
+def _convert_time(wall_ns: int | None, event: NodeExit, start: Started | None) -> int:
     """Return a Unix time of an exit on the run's clock, or the event's own time if it has none."""
-    ended, started = event.get(field), start.get("wall_ns")
-    if not isinstance(ended, int) or not isinstance(started, int) or ended < started:
-        return int(event["time"])
-    return int(min(event["time"], start["time"] + ended - started))
+    if wall_ns is None or start is None or start.wall_ns is None or wall_ns < start.wall_ns:
+        return event.time
+    return min(event.time, start.time + wall_ns - start.wall_ns)
 
 
 def _group_signs(signs: Iterable[Sign]) -> list[list[Sign]]:

@@ -16,6 +16,8 @@ from splitbrain.checkers.gaps import Gap, describe_gap
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes
 from splitbrain.harness.check.timeline.timeline import Timeline
+from splitbrain.harness.core.events.cluster import Backends
+from splitbrain.harness.core.events.primaries import FailoverTimes
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Failover, FaultCondition, Interruption, Progress, Recovery
 from splitbrain.harness.history.history import History
@@ -45,7 +47,7 @@ def find_fault_gaps(
     for kind, goal in goals:
         if text := _describe_unmet(goal, kind, faults[kind], history, context):
             yield describe_gap(text, goal.hint, goal.essential)
-    backends = {node for event in context.events if event.get("event") == "backends" for node in event["nodes"]}
+    backends = {node for event in context.log.select(Backends) for node in event.nodes}
     if backends and faults and not any(backends & get_affected_nodes(span.value) for of_kind in faults.values() for span in of_kind):
         yield describe_gap(f"no fault affected the services that the clients' nodes connect to: {', '.join(sorted(backends))}")
 
@@ -56,7 +58,7 @@ def _find_failover_gaps(goals: Mapping[str, Failover], faults: Faults, hint: str
     `goals` and `faults` are by kind of fault.
     """
     failovers = timeline.failover_times
-    failover_s = next((float(event["T"]) for event in timeline.events if event.get("event") == "failover"), 0.0)
+    failover_s = next((event.failover_s for event in timeline.log.select(FailoverTimes)), 0.0)
     needed_s = MIN_FAILOVER_TIMES * failover_s
     is_primary_observable = bool(timeline.polls.seen)
     first_fault_start = min(span.start for kind in goals for span in faults[kind])

@@ -12,7 +12,8 @@ import msgspec
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.losses.missed_writes import Miss, find_misses
-from splitbrain.harness.core.row_events import READERS_EVENT, ROW_READS
+from splitbrain.harness.core.events.load import SideReadersBegan
+from splitbrain.harness.core.row_events import ROW_READS
 from splitbrain.harness.core.verdict import Anomaly, Reason, Staleness, Verdict
 from splitbrain.harness.history.history import History
 
@@ -47,7 +48,7 @@ class RowReads:
 
         if self._demanded:
             return promises_linearizability(self._demanded)
-        return any(event["event"] == READERS_EVENT and event["is_promised"] for event in context.events)
+        return any(event.is_promised for event in context.log.select(SideReadersBegan))
 
 
 def _describe_miss(miss: Miss) -> Anomaly:

@@ -17,8 +17,8 @@ import msgspec
 from splitbrain.checkers.status_series import NodeSeries, Series, divide_samples, get_boot
 from splitbrain.harness.check.interface.inside import BROKEN_INVARIANT, STATUS_RUN
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.events.status import Rule
-from splitbrain.harness.core.protocols.status import BOOT, GROUP, RULES_EVENT, Declared, StatusSample, explain_wrong_type
+from splitbrain.harness.core.events.status import Rule, StatusRules
+from splitbrain.harness.core.protocols.status import BOOT, GROUP, StatusSample, explain_wrong_type
 from splitbrain.harness.core.util.formatting import format_count, shorten
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
@@ -49,9 +49,8 @@ class StatusInvariants:
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict. Facts: {"samples", "unanswered", "rules": {name: {"comparisons", "violations"}}, "not_exercised"}."""
-        declarations = (msgspec.convert(event, Declared) for event in context.events if event["event"] == RULES_EVENT)
-        declared, samples = next(declarations, Declared([])), context.statuses.records
-        series = divide_samples(samples, context.get_timeline(history).faults, context.events)
+        declared, samples = context.log.first(StatusRules) or StatusRules([]), context.statuses.records
+        series = divide_samples(samples, context.get_timeline(history).faults, context.log)
         answered = sum(sample.status is not None for sample in samples)
         facts: dict[str, Any] = {"samples": answered, "unanswered": len(samples) - answered, "rules": {}}
         anomalies, doubts, count = [], _list_missing_samples(declared, context), 0
@@ -75,7 +74,7 @@ class StatusInvariants:
         return Verdict("unknown" if doubts else True, reasons=doubts, facts=facts)
 
 
-def _list_missing_samples(declared: Declared, context: CheckContext) -> list[Reason]:
+def _list_missing_samples(declared: StatusRules, context: CheckContext) -> list[Reason]:
     """Return a reason if stored samples are lost, since they may have shown a violation."""
     if declared.rules and context.statuses.damaged:
         return [Reason("damaged-samples", f"status.jsonl has {format_count(context.statuses.damaged, 'damaged line')}")]
@@ -170,7 +169,7 @@ def _drop_repeats(rule: Rule, violations: Iterable[Comparison]) -> list[Comparis
     return list(distinct.values())
 
 
-def _explain_gap(rule: Rule, declared: Declared, samples: Sequence[StatusSample], series: NodeSeries, comparisons: int) -> str:
+def _explain_gap(rule: Rule, declared: StatusRules, samples: Sequence[StatusSample], series: NodeSeries, comparisons: int) -> str:
     """Return why a rule was not exercised, or from when on; "" if it was."""
     if rule.kind in ACROSS_NODES and series.breach is not None:
         return f"nodes are not compared after {series.breach.breach}"

@@ -13,12 +13,14 @@ from __future__ import annotations
 import math
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from typing import Any, NamedTuple
 
-from splitbrain.harness.check.rules.discarded_data import DATA_DISCARDED, REPORT_DELAY_NS
+from splitbrain.harness.check.rules.discarded_data import REPORT_DELAY_NS
 from splitbrain.harness.check.timeline.intervals import FaultInterval, format_fault_phrase, get_affected_nodes
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.exits import DataDiscarded, ExitByOthers, UnexpectedExit
 from splitbrain.harness.core.protocols.status import BOOT, StatusSample
 
 Series = list[StatusSample]
@@ -47,7 +49,7 @@ class NodeSeries(NamedTuple):
     breach: Interruption | None
 
 
-def divide_samples(samples: Iterable[StatusSample], faults: Sequence[FaultInterval], events: Sequence[Mapping[str, Any]]) -> NodeSeries:
+def divide_samples(samples: Iterable[StatusSample], faults: Sequence[FaultInterval], events: Events) -> NodeSeries:
     """Return the series of a run's samples."""
     interruptions = [*_iter_fault_interruptions(faults), *_iter_event_interruptions(events)]
     by_node: defaultdict[str, Series] = defaultdict(list)
@@ -81,16 +83,12 @@ def _iter_fault_interruptions(faults: Sequence[FaultInterval]) -> Iterator[Inter
             yield Interruption(nodes, fault.start, end)
 
 
-def _iter_event_interruptions(events: Sequence[Mapping[str, Any]]) -> Iterator[Interruption]:
+def _iter_event_interruptions(events: Events) -> Iterator[Interruption]:
     """Yield the interruptions that no fault asked for. The run hears of them late."""
-    for event in events:
-        kind = event["event"]
-        if kind not in ("unexpected-exit", "exit-by-others", DATA_DISCARDED):
-            continue
-        node = str(event.get("node"))
-        breach = f"{node} lost its data at {event['time'] / 1e9:.1f} s" if kind == DATA_DISCARDED else ""
-        loses_disk = kind != "unexpected-exit"  # whoever stopped a container may replace it
-        yield Interruption(frozenset({node}), event["time"] - REPORT_DELAY_NS, event["time"], loses_disk, breach)
+    for event in events.select(UnexpectedExit, ExitByOthers, DataDiscarded):
+        breach = f"{event.node} lost its data at {event.time / 1e9:.1f} s" if isinstance(event, DataDiscarded) else ""
+        loses_disk = not isinstance(event, UnexpectedExit)  # whoever stopped a container may replace it
+        yield Interruption(frozenset({event.node}), event.time - REPORT_DELAY_NS, event.time, loses_disk, breach)
 
 
 def _split(samples: Series, interruptions: Sequence[Interruption]) -> Iterator[Series]:

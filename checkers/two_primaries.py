@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import ClassVar
 
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.row_events import PRIMARIES_REMAIN_EVENT
+from splitbrain.harness.core.events.primaries import PrimariesRemain
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import History
 
@@ -24,10 +24,10 @@ class TwoPrimaries:
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with one anomaly for all nodes that remained primary."""
-        event = next((event for event in context.events if event["event"] == PRIMARIES_REMAIN_EVENT), None)
+        event = context.log.first(PrimariesRemain)
         if event is None:
             return Verdict(True)
-        nodes, waited_s = event["nodes"], event["waited_s"]
+        nodes, waited_s = event.nodes, event.waited_s
         detail = f"{' and '.join(nodes)} still claimed to be primary {waited_s:.0f} s after the failure had ended"
         anomaly = Anomaly(TWO_PRIMARIES, detail, witness={"nodes": nodes, "waited_s": waited_s})
         reason = Reason(TWO_PRIMARIES, "the system did not return to one primary", detail)

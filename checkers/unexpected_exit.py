@@ -8,7 +8,7 @@ of memory.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.checkers.crash_lines import find_crash_line
@@ -20,6 +20,8 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.intervals import format_fault_phrase
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.checker_rulings import OCCURRENCES
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.run import Overloaded
 from splitbrain.harness.core.overload import MEMORY, OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.util.formatting import shorten
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER, LOGGED_MARKER, split_quoted_output
@@ -60,7 +62,7 @@ class UnexpectedExit:
         ends = evidence.list_ends(*FINDINGS)
         if not ends:
             return Verdict(True, reasons=notes)
-        shortages = [event for event in context.events if event.get("lacks") == MEMORY]
+        shortages = Events(event for event in context.log.select(Overloaded) if event.lacks == MEMORY)
         if all(_is_killed_during(end, shortages) for end in ends):
             headline = f"{ends[0].node} was killed while the machine was out of memory"
             return Verdict.unknown("exit-undecided", headline, _describe_end(evidence.explain(ends[0])), OVERLOAD_HINT)
@@ -102,7 +104,8 @@ def _deserves_note(end: ProcessEnd, ruling: Ruling, evidence: CrashEvidence) -> 
 
 def _build_anomaly(crash: Crash, evidence: CrashEvidence, context: CheckContext) -> Anomaly:
     fault = evidence.scene.find_last_fault(crash.node, crash.time)
-    witness = {key: crash.event.get(key) for key in ("node", "code", "says", "time")}
+    says = "" if crash.exit is None else crash.exit.says
+    witness: dict[str, Any] = {"node": crash.node, "code": crash.code, "says": says, "time": crash.time}
     witness["last_fault"] = "" if fault is None else format_fault_phrase(fault)
     if any((end.node, end.time) == (crash.node, crash.time) for end in evidence.list_ends(Ruling.UNRESTARTED)):
         witness["lost_database"] = True
@@ -112,7 +115,7 @@ def _build_anomaly(crash: Crash, evidence: CrashEvidence, context: CheckContext)
         witness |= {"file": SERVICE_LOG, "line": number, "text": crash.reason.quote}
         place = f"at {crash.line.time / 1e9:.1f} s (logs/{crash.node}/{SERVICE_LOG}:{number})"
         message = f"{split_quoted_output(message)[0].rstrip('; ')}; {place} it{LOGGED_MARKER}{crash.reason.quote}"
-    if crash.is_inside:
+    if crash.exit is None:
         witness["says"] = message
     return Anomaly(CRASH, message, kind=crash.kind, witness=witness, faults=[] if fault is None else [fault.text()])
 
@@ -130,7 +133,7 @@ def summarize_crashes(crashes: Sequence[Crash], has_lost_database: bool = False)
     if has_lost_database:
         return f"{nodes} exited while its database was down and did not come back by itself ({name})"
     if first.reason is None:
-        code = "" if first.kind is None else f" with code {first.event['code']}"
+        code = "" if first.kind is None else f" with code {first.code}"
         return f"{nodes} exited{code} without being killed by a fault ({name})"
     quote = first.reason.quote
     if len(quote) > MAX_HEADLINE_QUOTE_CHARS:
@@ -139,18 +142,17 @@ def summarize_crashes(crashes: Sequence[Crash], has_lost_database: bool = False)
     return f"{nodes} crashed ({name}) and{LOGGED_MARKER}{quote}"
 
 
-def _is_killed_during(end: ProcessEnd, shortages: Iterable[Mapping[str, Any]]) -> bool:
+def _is_killed_during(end: ProcessEnd, shortages: Events) -> bool:
     # The kill ends the shortage, and is noticed a little later.
     return end.death in (Death.KILLED, Death.UNNAMED) and measure_overload_s(shortages, end.time - STOPPING_NS, end.time) > 0
 
 
 def _describe_end(crash: Crash) -> str:
     """Return the anomaly's message, with what the cluster's own message adds to it: a reason, and the service's last output."""
-    if crash.is_inside:
+    if crash.exit is None:
         return f"a process of {crash.node} died at {crash.time / 1e9:.1f} s while the node kept running"
-    code = crash.event.get("code")
-    reason, _, output = split_quoted_output(str(crash.event.get("says") or ""))
-    with_code = "" if code is None else f" with code {code}"
+    reason, _, output = split_quoted_output(crash.exit.says)
+    with_code = "" if crash.code is None else f" with code {crash.code}"
     parts = [
         f"the service of {crash.node} exited unexpectedly at {crash.time / 1e9:.1f} s{with_code}",
         "" if reason.startswith(f"{crash.node} exited") else reason.rstrip("; "),

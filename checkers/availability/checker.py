@@ -47,7 +47,7 @@ class Availability:
             return _check_file(history, context) if context.max_outage or context.max_latency else Verdict(True)
         run = Run(history, context)
         default_limit_s = parse_max_outage(context.max_outage, run.failover_s)
-        promised_s = run.get_field("failover", "promised_s")
+        promised_s = run.promised_s
         if not run.faults and default_limit_s is None and promised_s is None and not context.max_latency:
             return Verdict(True)
         requests = Requests(history, context.read_only)

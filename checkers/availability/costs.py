@@ -14,8 +14,9 @@ from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import NEVER, SECOND, Span, join_spans, measure_within, to_seconds
 from splitbrain.harness.check.timeline.episodes import get_episode
 from splitbrain.harness.check.timeline.intervals import FaultInterval, describe_fault_clause, name_fault
+from splitbrain.harness.core.events.faults import EpisodeBegan
+from splitbrain.harness.core.events.load import Via
 from splitbrain.harness.core.fault_costs import NO_FAULT, NO_FAULT_OCCASION, FaultCost, Outage
-from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT
 from splitbrain.harness.core.util.formatting import format_count
 
 MAX_NAMED_FAULTS, MAX_NAMED_KEYS = 2, 3
@@ -152,7 +153,7 @@ def _name_after_episode(cost: FaultCost, run: Run, group: Group) -> None:
     if any(get_episode(fault) != play.name for fault in group.faults):
         return
     share = "" if all(fault.invoked in injections for fault in play.faults) else "part of "
-    cost.says = next((str(event.get("says", "")) for event in run.events[EPISODE_EVENT] if event["name"] == play.name), "")
+    cost.says = next((event.says for event in run.events.select(EpisodeBegan) if event.name == play.name), "")
     if cost.says and _missed_primary(run, play.faults):
         cost.says += " (no primary was known, so a random node stood in for it)"
     if not cost.steps:  # its few faults say more, but the rows of one episode must be recognisable as such
@@ -209,7 +210,7 @@ def _find_first_service(run: Run, writes: Service, group: Group, node: str, seen
     # There was no outage, since the old primary went on. A node that no client talks to directly serves through the others.
     requests = writes.requests
     served = writes.served[slice(*np.searchsorted(writes.served_at, (seen_at, group.window.end)))]
-    if node in run.context.nodes and node in requests.names and not run.events["via"]:
+    if node in run.context.nodes and node in requests.names and not run.events.has(Via):
         served = served[requests.node[served] == requests.names.index(node)]
     return int(requests.end[served[0]]) if len(served) else None
 

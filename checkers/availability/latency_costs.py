@@ -12,7 +12,7 @@ from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import SECOND, Span
 from splitbrain.harness.core.durations import format_latency
 from splitbrain.harness.core.fault_costs import FaultCost, Latency
-from splitbrain.harness.core.overload import OVERLOAD_EVENT, OVERLOAD_HINT, measure_overload_s
+from splitbrain.harness.core.overload import OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.verdict import Reason
 
 MIN_ANSWERS = 20  # fewer cannot show that a limit was kept
@@ -110,7 +110,7 @@ class LatencyCosts:
             if has_unlimited_fault:
                 hint = "give each of these lines a max_latency, or leave time between them"
                 self._doubt(f"{excessive}, but a fault without a limit took part", cost, hint)
-            elif measure_overload_s(self._run.events[OVERLOAD_EVENT], *group.window):
+            elif measure_overload_s(self._run.events, *group.window):
                 self._doubt(f"{excessive}, but the machine was overloaded", cost, OVERLOAD_HINT)
             elif self._is_explained_by_stragglers(group, cost, limit_s):
                 self._doubt(f"a few slow requests occupied all clients of a node, so {limit} was not tested", cost, MORE_CLIENTS_HINT)

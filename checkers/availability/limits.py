@@ -17,7 +17,7 @@ from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import SECOND, measure_within, to_seconds
 from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.core.fault_costs import FaultCost
-from splitbrain.harness.core.overload import OVERLOAD_EVENT, OVERLOAD_HINT, measure_overload_s
+from splitbrain.harness.core.overload import OVERLOAD_HINT, measure_overload_s
 from splitbrain.harness.core.verdict import Reason
 
 TOO_LONG_HINT = "shorten the failure detection of the system and of any proxy, or raise the limit if this outage is acceptable"
@@ -120,7 +120,7 @@ def doubt_slow_gaps(services: Mapping[str, Service], group: Group, limit_s: floa
 
 def _is_explained_by_overload(run: Run, outage: Measured, excess_s: float) -> bool:
     """Return whether an outage is over its limit, but by no more than the time for which the machine was overloaded meanwhile."""
-    return 0 < excess_s <= measure_overload_s(run.events[OVERLOAD_EVENT], outage.gap.start, outage.gap.end)
+    return 0 < excess_s <= measure_overload_s(run.events, outage.gap.start, outage.gap.end)
 
 
 def judge_majority(run: Run, majority: Majority, promised_s: float | None, group: Group, cost: FaultCost, findings: Findings) -> None:

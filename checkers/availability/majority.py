@@ -17,6 +17,8 @@ from splitbrain.checkers.availability.outages import Measured
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import NEVER, Span, measure_within
 from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes
+from splitbrain.harness.core.events.cluster import Nodes
+from splitbrain.harness.core.events.exits import ExitByOthers, MayExit, UnexpectedExit
 
 MIN_NODES = 3
 UNKNOWN_NODE = "?"  # what a fault affects if it names no node, as a command may
@@ -39,9 +41,9 @@ class Majority:
 
     def __init__(self, run: Run) -> None:
         self._nodes = set(run.context.servers)
-        has_fixed_size = len(run.events["nodes"]) <= 1  # otherwise only the system knows who counts towards a majority
+        has_fixed_size = len(run.events.select(Nodes)) <= 1  # otherwise only the system knows who counts towards a majority
         self._is_known = len(self._nodes) >= MIN_NODES and has_fixed_size and not run.is_by_url
-        self._shards = [set(shard["nodes"]) for shard in run.get_field("shards", "shards", ())]
+        self._shards = [set(shard.nodes) for shard in run.shards]
         self._has_unknown_shards = not self._shards and len(run.list_primaries(run.observation.first_fault)) > 1
         self._impairments = _list_impairments(run)
 
@@ -79,11 +81,11 @@ def _list_impairments(run: Run) -> list[_Impairment]:
             impairments.append(_Impairment(node, Span(fault.start, get_end(fault))))
             if node in rejoined:
                 impairments.append(_Impairment(node, Span(get_end(fault), rejoined[node])))
-    for event in (*run.events["unexpected-exit"], *run.events["exit-by-others"]):
-        impairments.append(_Impairment(event["node"], Span(event["time"], NEVER)))
-    for event in run.events["may-exit"]:
-        if event["for_good"]:  # their files are damaged
-            impairments += [_Impairment(node, Span(event["time"], NEVER)) for node in event["nodes"]]
+    for event in run.events.select(UnexpectedExit, ExitByOthers):
+        impairments.append(_Impairment(event.node, Span(event.time, NEVER)))
+    for allowance in run.events.select(MayExit):
+        if allowance.for_good:  # their files are damaged
+            impairments += [_Impairment(node, Span(allowance.time, NEVER)) for node in allowance.nodes]
     return impairments
 
 

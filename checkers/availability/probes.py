@@ -13,7 +13,7 @@ import numpy as np
 from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS, is_only_slow
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import Span, measure_within, subtract_spans, to_seconds
-from splitbrain.harness.core.behind import PROBED_EVENT
+from splitbrain.harness.core.events.load import DatabaseProbed
 from splitbrain.harness.core.fault_costs import Outage
 
 
@@ -21,7 +21,7 @@ class Probes:
     """The probes of a run, which may have none. `served_at` has the sorted ends of the successful ones."""
 
     def __init__(self, run: Run) -> None:
-        rows = sorted(probe for event in run.events[PROBED_EVENT] for probe in event["probes"])
+        rows = sorted(probe for event in run.events.select(DatabaseProbed) for probe in event.probes)
         self._starts, self._ends, succeeded = np.array(rows, np.int64).reshape(-1, 3).T
         self._is_served = succeeded.astype(np.bool_)
         order = np.argsort(self._ends[self._is_served])

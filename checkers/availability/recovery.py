@@ -19,8 +19,11 @@ from splitbrain.checkers.availability.requests import Ints
 from splitbrain.checkers.availability.run import Run
 from splitbrain.checkers.availability.spans import SECOND, Span, measure_within, subtract_spans
 from splitbrain.checkers.not_recovered import find_final_heal
+from splitbrain.harness.core.events.exits import MayExit
+from splitbrain.harness.core.events.load import FixedLoad, Via
+from splitbrain.harness.core.events.run import Interrupted
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.overload import OVERLOAD_EVENT, OVERLOAD_HINT, is_wait_spoiled
+from splitbrain.harness.core.overload import OVERLOAD_HINT, is_wait_spoiled
 from splitbrain.harness.core.service import MIN_RECOVERY_S, get_recovery_allowance_s
 from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.history.keys import has_named_key
@@ -86,7 +89,7 @@ def _judge_refusal(run: Run, service: Service, subject: str, outage: Measured, f
     had = measure_within(subtract_spans([Span(since, int(requests.start[attempts[-1]]))], observation.blind))
     is_long = had >= get_recovery_allowance_s(run.failover_s) * SECOND
     # A run waits for its clients only if they have not been served since the faults. Otherwise a few last failures mean nothing.
-    was_awaited = outage.gap.start <= lifted and _has_lasting_keys(run, service, outage) and not run.events["fixed-load"]
+    was_awaited = outage.gap.start <= lifted and _has_lasting_keys(run, service, outage) and not run.events.has(FixedLoad)
     if not was_awaited and had < MIN_RECOVERY_S * SECOND:
         return
     after_s = (outage.gap.end - lifted) / SECOND
@@ -94,10 +97,10 @@ def _judge_refusal(run: Run, service: Service, subject: str, outage: Measured, f
     if excuse := _find_excuse(run, service, outage, attempts, is_long):
         hint = HINT if _has_lasting_keys(run, service, outage) else KEYS_HINT  # no wait of the run is for such keys
         findings.doubts.append(Reason(UNDECIDED, f"{headline}, but {excuse}", findings.describe(outage), hint))
-    elif is_wait_spoiled(run.events[OVERLOAD_EVENT], since, outage.gap.end):
+    elif is_wait_spoiled(run.events, since, outage.gap.end):
         findings.doubts.append(Reason(UNDECIDED, f"{headline}, but the machine was overloaded", findings.describe(outage), OVERLOAD_HINT))
     else:
-        findings.add_violation("not-recovered", headline, outage, VIA_HINT if run.events["via"] else HINT)
+        findings.add_violation("not-recovered", headline, outage, VIA_HINT if run.events.has(Via) else HINT)
 
 
 def _has_lasting_keys(run: Run, service: Service, outage: Measured) -> bool:
@@ -117,15 +120,15 @@ def _find_excuse(run: Run, service: Service, outage: Measured, attempts: Ints, i
     """Return why the refusals do not prove that the system failed to recover, or ""."""
     if run.is_by_url:
         return "a run by URL cannot tell why"
-    if any(event["for_good"] and event.get("token") != "kept" for event in run.events["may-exit"]):
+    if any(allowance.is_damage for allowance in run.events.select(MayExit)):
         return "a fault had damaged or removed nodes"
     if any(fault.evidence.get("ran") and not fault.in_place for fault in run.faults):  # such as a promotion
         return "a command of the schedule had failed"
-    if not is_long or run.events["interrupted"]:
+    if not is_long or run.events.has(Interrupted):
         return "the load ended too soon to be sure"
     if not _has_lasting_keys(run, service, outage):
         return "this workload cannot wait for single keys, as `set` does"
     asked = {service.requests.names[node] for node in set(service.requests.node[attempts].tolist())}
-    if not outage.keys and not run.events["via"] and not asked.issuperset(run.context.nodes):
+    if not outage.keys and not run.events.has(Via) and not asked.issuperset(run.context.nodes):
         return "not every node was asked"
     return ""

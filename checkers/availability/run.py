@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from functools import cached_property
-from typing import Any
 
 from splitbrain.checkers.availability.outages import Observation
 from splitbrain.checkers.availability.silences import list_silences
@@ -12,22 +10,23 @@ from splitbrain.checkers.availability.spans import NEVER, SECOND, Span, join_spa
 from splitbrain.checkers.crashes import list_crashes
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.timeline.intervals import FaultInterval
+from splitbrain.harness.core.events.cluster import ClusterDescribed, Nodes
+from splitbrain.harness.core.events.load import Backoff, ClientsPaused, Shards, SparseKeys, WritesHeld
+from splitbrain.harness.core.events.primaries import FailoverTimes
+from splitbrain.harness.core.events.run import EngineStalled, Stalled
 from splitbrain.harness.core.op import FAIL
-from splitbrain.harness.core.service import WRITES_HELD
 from splitbrain.harness.core.urls import URL_CLUSTER
 from splitbrain.harness.history.history import History
 
-DEFAULT_BACKOFF_S = 1.0  # of a run that does not record its own
+DEFAULT_BACKOFF_S = DEFAULT_FAILOVER_S = 1.0  # of a run that does not record its own
 
 
 class Run:
-    """A recorded run. `faults` are the injections that took effect or may have, and `events` has the events by name."""
+    """A recorded run. `faults` are the injections that took effect or may have."""
 
     def __init__(self, history: History, context: CheckContext) -> None:
         self.history, self.context = history, context
-        self.events: dict[str, list[dict[str, Any]]] = defaultdict(list)
-        for event in context.events:
-            self.events[event["event"]].append(event)
+        self.events = events = context.log
         self.timeline = context.get_timeline(history)
         intervals = self.timeline.faults
         failed = {call.invoke.index for call in history.calls(nemesis=True) if call.outcome == FAIL}
@@ -35,27 +34,27 @@ class Run:
         self.faults = [fault for fault in intervals if not fault.skipped and fault.invoked not in without_effect]
         self.plays = self.timeline.plays
         self.terms = self.timeline.terms
-        self.node_count = len(self.get_field("nodes", "nodes", context.nodes))
-        self.failover_s = float(self.get_field("failover", "T", 1.0))
-        self.is_by_url = self.get_field("cluster", "cluster") == URL_CLUSTER
+        nodes, failover, cluster = events.first(Nodes), events.first(FailoverTimes), events.first(ClusterDescribed)
+        self.node_count = len(nodes.nodes if nodes else context.nodes)
+        self.failover_s = failover.failover_s if failover else DEFAULT_FAILOVER_S
+        self.promised_s = failover.promised_s if failover else None
+        self.is_by_url = cluster is not None and cluster.cluster == URL_CLUSTER
+        backoff, sparse_keys, sharding = events.first(Backoff), events.first(SparseKeys), events.first(Shards)
+        self.shards = sharding.shards if sharding else []
         self.observation = Observation(
             first_fault=self.faults[0].start if self.faults else NEVER,
             load_end=next((phase.start for phase in context.phases if phase.name == "final"), NEVER),
             blind=self._list_blind_spans(),
-            max_backoff=round(self.get_field("backoff", "max_s", DEFAULT_BACKOFF_S) * SECOND),
-            sparse_prefix=str(self.get_field("sparse-keys", "prefix", "")),
+            max_backoff=round((backoff.max_s if backoff else DEFAULT_BACKOFF_S) * SECOND),
+            sparse_prefix=sparse_keys.prefix if sparse_keys else "",
             silences=list_silences(self.timeline.states),
-            shard_keys=frozenset(str(shard.get("key")) for shard in self.get_field("shards", "shards", ())),
+            shard_keys=frozenset(shard.key for shard in self.shards),
         )
 
     @cached_property
     def crashes(self) -> list[tuple[int, str]]:
         """The time and the node of each crash that no fault excuses. Finding them takes a pass over the logs."""
         return [(crash.time, crash.node) for crash in list_crashes(self.history, self.context)]
-
-    def get_field(self, event: str, name: str, default: Any = None) -> Any:
-        """Return a field of the first event of this kind."""
-        return self.events[event][0].get(name, default) if self.events[event] else default
 
     def get_limit(self, fault: FaultInterval, name: str, default_s: float | None) -> float | None:
         """Return a limit of the line that injected a fault, such as `max_outage_s`, or else the default."""
@@ -72,12 +71,12 @@ class Run:
         return {node: NEVER if absence.rejoined is None else absence.rejoined for node, absence in absences.items()}
 
     def _list_blind_spans(self) -> list[Span]:
-        spans = [Span(event["since"], event["time"]) for event in self.events["stalled"]]
-        spans += [Span(event["time"] - round(event["lasted_s"] * SECOND), event["time"]) for event in self.events["engine-stalled"]]
-        spans += [Span(event["since"], event["until"]) for event in self.events[WRITES_HELD]]
-        for event in self.events["clients-paused"]:
-            if event["paused"]:
-                spans.append(Span(event["time"], NEVER))
+        spans = [Span(event.since, event.time) for event in self.events.select(Stalled)]
+        spans += [Span(event.time - round(event.lasted_s * SECOND), event.time) for event in self.events.select(EngineStalled)]
+        spans += [Span(event.since, event.until) for event in self.events.select(WritesHeld)]
+        for event in self.events.select(ClientsPaused):
+            if event.paused:
+                spans.append(Span(event.time, NEVER))
             else:
-                spans[-1] = Span(spans[-1].start, event["time"])
+                spans[-1] = Span(spans[-1].start, event.time)
         return join_spans(spans)

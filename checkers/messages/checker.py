@@ -8,6 +8,9 @@ from typing import Any, ClassVar
 
 from splitbrain.checkers.transactions.txns import to_hashable
 from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.load import FixedLoad
+from splitbrain.harness.core.events.messages import BadMessage, MessagesCounted
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.history.history import Call, History
@@ -40,17 +43,17 @@ class Messages:
         """
         calls = list(history.calls())
         done = [(call.invoke, call.completion) for call in calls if call.completion is not None and call.outcome == OK]
-        traffic = next((event for event in context.events if event.get("event") == "messages"), None)
+        traffic = context.log.first(MessagesCounted)
         requests = _availability_calls(calls, context)
         facts: dict[str, Any] = {"asked": len(requests), "ok": sum(call.outcome == OK for call in requests), "limits": self.limits}
         if traffic is not None and calls:
-            facts |= {name: traffic[name] for name in ("servers", "clients", "lost")}
-            facts["messages_per_op"] = round(traffic["servers"] / len(calls), 3)
+            facts |= {"servers": traffic.servers, "clients": traffic.clients, "lost": traffic.lost}
+            facts["messages_per_op"] = round(traffic.servers / len(calls), 3)
         if done:
             facts["latency_ms"] = quantiles([(completion.time - invoke.time) / 1e6 for invoke, completion in done])
         if spread := propagation_delays(done):
             facts["spread_ms"] = quantiles(spread)
-        anomalies = _protocol_anomalies(context.events, traffic)
+        anomalies = _protocol_anomalies(context.log, traffic)
         missing = []
         for name, limit in self.limits.items():
             value = self._metric_value(name, facts)
@@ -64,7 +67,7 @@ class Messages:
         counts = Counter(anomaly.type for anomaly in anomalies)
         if anomalies:
             return Verdict(False, anomalies=anomalies, counts=dict(counts), facts=facts)
-        if not missing and traffic is not None and not traffic["nodes"] and "partition" in context.faults:
+        if not missing and traffic is not None and not traffic.nodes and "partition" in context.faults:
             caveat = Reason("not-exercised", "the nodes sent each other no message, so a partition could not separate them")
             return Verdict(True, reasons=[caveat], facts=facts)
         return Verdict("unknown" if missing else True, reasons=[Reason("not-checked", text) for text in missing], facts=facts)
@@ -80,23 +83,19 @@ class Messages:
 def _availability_calls(calls: list[Call], context: CheckContext) -> list[Call]:
     """Return the requests that count for availability. With Maelstrom's timing our final reads are left out, as they would raise it."""
     final = [phase.start for phase in context.phases if phase.name == "final"]
-    if not final or not any(event.get("event") == "fixed-load" for event in context.events):
+    if not final or not context.log.has(FixedLoad):
         return calls
     return [call for call in calls if call.invoke.time < final[0]]
 
 
-def _protocol_anomalies(events: Sequence[dict[str, Any]], traffic: dict[str, Any] | None) -> list[Anomaly]:
-    """Return one anomaly for each node and kind of protocol error.
-
-    `traffic` is the run's `messages` event, whose "problems" lists (node, kind of error, count).
-    """
-    counts = {(node, kind): count for node, kind, count in (traffic or {}).get("problems", ())}
+def _protocol_anomalies(events: Events, traffic: MessagesCounted | None) -> list[Anomaly]:
+    """Return one anomaly for each node and kind of protocol error."""
+    counts = {(node, kind): count for node, kind, count in traffic.problems} if traffic else {}
     anomalies = []
-    for event in events:
-        if event.get("event") == "bad-message":
-            count = counts.get((event["node"], event["kind"]), 1)
-            more = f" ({count:,} times in all)" if count > 1 else ""
-            anomalies.append(Anomaly(PROTOCOL, f"{event['says']}{more}", kind=event["kind"], witness={"node": event["node"]}))
+    for event in events.select(BadMessage):
+        count = counts.get((event.node, event.kind), 1)
+        more = f" ({count:,} times in all)" if count > 1 else ""
+        anomalies.append(Anomaly(PROTOCOL, f"{event.says}{more}", kind=event.kind, witness={"node": event.node}))
     return anomalies
 
 

@@ -45,8 +45,8 @@ from splitbrain.checkers.set_full.sweep import Sweep
 from splitbrain.checkers.set_full.unread import UnreadKeys, UnreadSets, find_refusing_followers, has_series_of_sets
 from splitbrain.harness.check.final_reads.final_state import ON_SOME_NODES
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.doubled_writes import DOUBLES_COUNTED_EVENT
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.recovery import DoublesCounted
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, Reason, Verdict
@@ -228,7 +228,7 @@ def _list_doubled_writes(findings: list[_KeyFinding], context: CheckContext, is_
     """Return the fact `doubled_ops`: the invocations of a run's adds that were stored more than once. Omit it if none could be seen."""
     duplicates = (entry.calls.adds.get(entry.finding.element) for entry in findings if entry.finding.type == DUPLICATE)
     doubled = sorted(adds[0].call for adds in duplicates if adds)
-    could_count = is_fully_read and any(event.get("event") == DOUBLES_COUNTED_EVENT for event in context.events)
+    could_count = is_fully_read and context.log.has(DoublesCounted)
     return {"doubled_ops": doubled} if context.is_run and (doubled or could_count) else {}
 
 

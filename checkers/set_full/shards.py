@@ -9,15 +9,14 @@ from collections.abc import Hashable
 
 from splitbrain.checkers.set_full.operations import show
 from splitbrain.harness.check.interface.protocol import CheckContext
+from splitbrain.harness.core.events.load import Shards
 from splitbrain.harness.core.verdict import Reason
 
 
 def list_shard_keys(context: CheckContext) -> frozenset[Hashable]:
     """Return the keys in the run's event `shards`."""
-    shards = next((event.get("shards") for event in context.events if event.get("event") == "shards"), None)
-    if not isinstance(shards, list):
-        return frozenset()
-    return frozenset(str(shard.get("key")) for shard in shards if isinstance(shard, dict))
+    sharding = context.log.first(Shards)
+    return frozenset(shard.key for shard in sharding.shards) if sharding else frozenset()
 
 
 def doubt_unread_shard(key: Hashable) -> Reason:

@@ -13,7 +13,8 @@ from splitbrain.checkers.exercised import final_start
 from splitbrain.checkers.set_full.classify import LOST, Finding, as_undecided
 from splitbrain.checkers.set_full.operations import Read, SetOperations, show
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.not_leader import LEADER_READS_EVENT, is_not_leader
+from splitbrain.harness.core.events.load import LeaderReads, SparseKeys
+from splitbrain.harness.core.not_leader import is_not_leader
 from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.history.history import History
@@ -24,7 +25,7 @@ Followers = Mapping[Hashable, set[str]]  # key -> the nodes that refused its fin
 def find_refusing_followers(history: History, context: CheckContext) -> Followers:
     """Return who answered the final read of each key with "not the leader"."""
     followers: dict[Hashable, set[str]] = {}
-    if not any(event.get("event") == LEADER_READS_EVENT for event in context.events):
+    if not context.log.has(LeaderReads):
         return followers
     for op in history.where(history.outline.of_clients(FAIL) & (history.outline.time >= final_start(context))):
         if is_not_leader(op.error) and op.node is not None and isinstance(op.value, dict):
@@ -56,7 +57,7 @@ class UnreadKeys:
 
 def has_series_of_sets(context: CheckContext) -> bool:
     """Return whether this is a finished run whose load went from one set to the next."""
-    return not context.unfinished and any(event.get("event") == "sparse-keys" for event in context.events)
+    return not context.unfinished and context.log.has(SparseKeys)
 
 
 class UnreadSets:

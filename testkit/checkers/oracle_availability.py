@@ -6,6 +6,7 @@ from random import Random
 from splitbrain.checkers.availability.outages import Service
 from splitbrain.checkers.availability.requests import Requests
 from splitbrain.checkers.availability.run import Run
+from splitbrain.harness.core.events.run import Stalled
 from testkit.checkers.histories_availability import ANSWER_NO, HANG, NODES, OUTCOMES, REFUSE, TICK, SimulatedRun, to_ns
 
 KILL_S = (2, 5)  # of n1
@@ -73,7 +74,7 @@ def list_signs_of_failure(history, last_answer, around, late):
 
 
 def is_observed(moment, calls, events):
-    if any(event["event"] == "stalled" and event["since"] <= moment < event["time"] for event in events):
+    if any(stall.since <= moment < stall.time for stall in events.select(Stalled)):
         return False
     begun = [call for call in calls if call.invoke.time <= moment]
     if any(done.time > moment for _, done in begun):
@@ -111,6 +112,6 @@ def compare_with_oracle(seed):
     for f in ("write", "read"):
         service = Service(f"{f}s", Requests(history, {"read"}), Run(history, context).observation)
         found = [[moment for span in outage.down for moment in range(*span, TICK)] for outage in service.find_outages()]
-        assert found == list_outages(history, context.events, f), f"seed {seed}, {f}"
+        assert found == list_outages(history, context.log, f), f"seed {seed}, {f}"
         count += len(found)
     return count

@@ -8,14 +8,15 @@ import time
 from pathlib import Path
 from unittest import mock
 
-import msgspec
-
 from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.faults import ConditionsDeclared
+from splitbrain.harness.core.events.load import ClientsConfigured, SparseKeys
 from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, client_of, missing
-from splitbrain.harness.core.protocols.conditions import EVENT, DeclaredConditions
+from splitbrain.harness.core.protocols.conditions import DeclaredConditions
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.verdict import Verdict, worst_verdict
@@ -123,12 +124,10 @@ def check_prefixes(name, twin, *, seed, broken=False, consistency="", **options)
 def check_history(workload, history, phases, of_runs=True):
     """Return the worst verdict of the workload's checkers and, if `of_runs`, of the coverage checker."""
     context = CheckContext(workload.context.consistency, list(workload.context.nodes), phases, workload.requires(), is_run=True)
-    context.events = [
-        {"event": "clients", "threads": workload.context.concurrency},
-        {"event": EVENT, **msgspec.to_builtins(DeclaredConditions(workload.conditions()))},
-    ]
+    events = [ClientsConfigured(workload.context.concurrency), ConditionsDeclared(DeclaredConditions(workload.conditions()))]
     if workload.sparse_prefix:
-        context.events.append({"event": "sparse-keys", "prefix": workload.sparse_prefix})
+        events.append(SparseKeys(workload.sparse_prefix))
+    context.events = Events(events).for_users()
     specs = [spec for spec in workload.judges() if not spec.informs]
     verdicts = {spec.name: find("checkers", spec.name)(**spec.options).check(history, context) for spec in specs}
     if of_runs:

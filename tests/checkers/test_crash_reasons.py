@@ -13,6 +13,7 @@ from splitbrain.checkers.crashes import Crash
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.cli.commands.explain_command import OutputOptions, explain_command
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.exits import UnexpectedExit
 from splitbrain.harness.experiments.crash_names import name_crashes
 from splitbrain.harness.experiments.fix_check import Symptom
 from splitbrain.harness.report.brief_history import build_brief_parts
@@ -200,7 +201,7 @@ def test_a_line_that_arrives_just_after_the_exit_counts_but_a_later_fault_does_n
 
 
 def test_silent_exits_differ_by_their_code():
-    assert Crash({"code": 1}).kind != Crash({"code": 139}).kind
+    assert Crash("n1", 0, UnexpectedExit("n1", 1)).kind != Crash("n1", 0, UnexpectedExit("n1", 139)).kind
 
 
 def test_explain_takes_the_name_of_one_crash(tmp_path, capsys):

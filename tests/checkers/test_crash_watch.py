@@ -1,6 +1,7 @@
 """A run in progress hears of each crash once."""
 
 from splitbrain.checkers.crash_watch import CrashWatch
+from splitbrain.harness.core.events.collection import Events
 from testkit.checkers.histories_availability import SimulatedRun, to_ns
 
 
@@ -14,7 +15,7 @@ def test_each_kind_of_crash_is_told_once_unless_a_fault_allows_it(tmp_path):
     def poll(at, line):
         with log.open("a") as file:
             file.write(f"00:00:{at:06.3f} {line}\n")
-        return watch.poll([event for event in run.events if event["time"] <= to_ns(at)])
+        return watch.poll(Events(event for event in run.events if event["time"] <= to_ns(at)))
 
     assert poll(3, "ready") == []
     (headline,) = poll(5, "Segmentation fault")

@@ -205,7 +205,9 @@ def test_the_last_fault_is_the_nodes_own(run, check, isolated, at, named):
 
 def add_application(run, exited_at, restarts, served_at):
     """Make n1 an application whose database is killed from 5 to 8 s, and refuses writes at 14 s."""
-    run.emit(0, "nodes", nodes=["n1", "n2"], serving=["n2"]).emit(0, "behind", nodes=["n1"]).inject("kill", 5, 8, nodes=["n2"])
+    run.emit(0, "nodes", nodes=["n1", "n2"], serving=["n2"]).emit(0, "behind", application="api", database="db", nodes=["n1"]).inject(
+        "kill", 5, 8, nodes=["n2"]
+    )
     run.emit(16, "database-probed", probes=[[to_ns(14), to_ns(14.1), False]])
     run.emit(exited_at, "unexpected-exit", node="n1", code=1, restarts=restarts).add_call(served_at, served_at, 0, "add", 1, "n1")
 
@@ -264,7 +266,7 @@ def test_a_kill_that_has_not_named_its_nodes_yet_does_not_stop_the_run(run, chec
 
 @pytest.mark.parametrize(("at", "expected"), [(20, FOUND), (33.5, CLEAN)])
 def test_the_final_phase_may_restart_an_application(run, check, at, expected):
-    run.emit(0, "nodes", nodes=["n1", "n2"], serving=["n2"]).emit(0, "behind", nodes=["n1"])
+    run.emit(0, "nodes", nodes=["n1", "n2"], serving=["n2"]).emit(0, "behind", application="api", database="db", nodes=["n1"])
     assert summarize(check((at, "[2026-03-01 10:00:00 +0000] [1] [ERROR] Worker (pid:8) was sent SIGKILL!"))) == expected
 
 

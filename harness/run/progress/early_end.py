@@ -37,7 +37,7 @@ class EarlyEnd:
         while True:
             await asyncio.sleep(max(CRASH_POLL_S, len(self.events.seen) / EVENTS_PER_POLL_S))
             try:
-                headlines = await asyncio.to_thread(self._crashes.poll, list(self.events.seen))
+                headlines = await asyncio.to_thread(self._crashes.poll, self.events.log.copy())
             except Exception:  # the verdict does not depend on it
                 log.exception("the logs could not be searched for crashes")
                 return
