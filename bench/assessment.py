@@ -27,7 +27,10 @@ from assessment_probe import Probe, compare_figures
 from evidence_blocks import Row
 from validation import TOP, Validation, read_int_option, select_cases
 
+from splitbrain.harness.core.events.cluster import Nodes
+from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.failures import list_failure_names
+from splitbrain.harness.store.events import load_events
 
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
 ROW_FIELDS = ("service", "failure", "valid", "lost", "loss_s", "writes_down_s", "recovered_s")
@@ -119,17 +122,15 @@ def _take_line(lines: list[tuple[float, str]], text: str) -> float | None:
 
 
 def _read_phase(part: Path) -> str:
-    try:
-        phases = re.findall(r'"event":"phase","phase":"([\w-]+)"', (part / "events.jsonl").read_text(errors="replace"))
-    except FileNotFoundError:
-        return ""
-    return phases[-1] if phases else ""
+    latest = load_events(part / "events.jsonl").last(PhaseBegan)
+    return latest.phase if latest else ""
 
 
 def _read_project(part: Path) -> str:
     """Return the Compose project of a row's copy, with which the names of its containers begin."""
-    match = re.search(r'"event":"nodes".*"labels":\{"n1":"(sb-[0-9a-f]+)', (part / "events.jsonl").read_text(errors="replace"))
-    return match[1] if match else ""
+    nodes = load_events(part / "events.jsonl").first(Nodes) or Nodes([])
+    match = re.match(r"sb-[0-9a-f]+", nodes.labels.get("n1", ""))
+    return match[0] if match else ""
 
 
 def _read_target(part: Path) -> str:

@@ -26,6 +26,9 @@ from failover_cases import Case, Project, Write, retry
 from failover_probe import Attempt, measure_outage, run_probes
 from validation import TOP, Validation, run_splitbrain, select_cases
 
+from splitbrain.harness.core.events.run import PhaseBegan
+from splitbrain.harness.store.events import load_events
+
 sys.path.append(str(TOP))
 
 from testkit.harness.sample_projects import build_base_image
@@ -113,9 +116,10 @@ def compare_run(case: Case, folder: Path) -> dict[str, Any]:
 
 def read_times(folder: Path) -> tuple[float, float]:
     """Return when the run began, and when the last operation of its load ended, as Unix times."""
-    events = [json.loads(line) for line in (folder / "events.jsonl").read_text().splitlines()]
-    origin_ns = events[0]["wall_ns"] - events[0]["time"]
-    final_ns = next(event["time"] for event in events if event.get("phase") in ("final", "down"))
+    events = load_events(folder / "events.jsonl")
+    origin_ns = events.wall_origin_ns
+    assert origin_ns is not None
+    final_ns = next(event.time for event in events.select(PhaseBegan) if event.phase in ("final", "down"))
     with (folder / "history.jsonl").open() as lines:
         times = [op["time"] for op in map(json.loads, lines) if isinstance(op.get("process"), int)]
     return origin_ns / 1e9, (origin_ns + max(time for time in times if time < final_ns)) / 1e9

@@ -24,6 +24,8 @@ from typing import Any
 
 from validation import TOP, Validation
 
+from splitbrain.harness.store.events import load_events
+
 HEALTHY_S, MAX_VERDICT_S, SAMPLE_INTERVAL_S, PRIORITY = 2, 30, 5.0, -10
 MEMORY_CHECKPOINTS = (0.1, 0.5, 1.0)  # fractions of the load time: after 1, 5 and 10 minutes
 RUNS = {
@@ -88,7 +90,7 @@ def run(line: str, minutes: float) -> dict[str, Any]:
 def _is_healing(since: float) -> bool:
     """Return whether the run that started at `since` has finished its load."""
     events = TOP / "store" / "latest" / "events.jsonl"
-    return events.is_file() and events.stat().st_mtime > since and '"phase":"heal"' in events.read_text()
+    return events.is_file() and events.stat().st_mtime > since and "heal" in load_events(events).phase_starts
 
 
 def find_harness_pids(pid: int) -> set[int]:
@@ -122,10 +124,10 @@ def _read_pss_kb(pid: int) -> int:
 
 def _read_phase_times(path: Path) -> tuple[float, float]:
     """Return the wall-clock times at which the load and the heal phase began."""
-    events = [json.loads(line) for line in path.read_text().splitlines()]
-    origin = events[0]["wall_ns"] - events[0]["time"]
-    load_start, heal_start = ((origin + event["time"]) / 1e9 for event in events if event.get("phase") in ("healthy", "heal"))
-    return load_start, heal_start
+    events = load_events(path)
+    origin_ns, starts = events.wall_origin_ns, events.phase_starts
+    assert origin_ns is not None
+    return (origin_ns + starts["healthy"]) / 1e9, (origin_ns + starts["heal"]) / 1e9
 
 
 if __name__ == "__main__":

@@ -18,6 +18,9 @@ from pathlib import Path
 from evidence_blocks import Row
 from validation import Validation, read_int_option, run_splitbrain, select_cases
 
+from splitbrain.harness.core.events.faults import Places
+from splitbrain.harness.store.events import load_events
+
 SYSTEMS = ("etcd", "postgres")
 LOAD_S = 8
 FAULTS = {"untraced": (), "traced": ("--schedule", "bench/schedules/only-tracing.toml")}
@@ -30,7 +33,7 @@ def read_json_lines(path: Path) -> list[Row]:
 
 def read_latencies_ms(run: Path) -> list[float]:
     """Return the latencies of the requests that succeeded after the warm-up, and before the final reads."""
-    begin = next(event["time"] for event in read_json_lines(run / "events.jsonl") if event.get("phase") == "fault")
+    begin = load_events(run / "events.jsonl").phase_starts["fault"]
     invoked, latencies = {}, []
     for op in read_json_lines(run / "history.jsonl")[1:]:
         if op["type"] == "invoke":
@@ -48,7 +51,7 @@ def measure_run(system: str, mode: str, seed: int) -> Row:
         if code not in (0, 2):  # UNKNOWN is expected, since no fault happens
             sys.exit(output)
         run = Path(store, "latest")
-        saw_calls = any(event["event"] == "places" and event["seen"] for event in read_json_lines(run / "events.jsonl"))
+        saw_calls = any(places.seen for places in load_events(run / "events.jsonl").select(Places))
         if saw_calls != (mode == "traced"):
             sys.exit(f"{output}\nthis run was not {mode}")
         latencies = read_latencies_ms(run)

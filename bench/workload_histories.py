@@ -28,10 +28,16 @@ import msgspec
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
 from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.cluster import Nodes
+from splitbrain.harness.core.events.codec import encode_event
+from splitbrain.harness.core.events.faults import ConditionsDeclared, FaultRequest, FaultsRequested
+from splitbrain.harness.core.events.load import ClientsConfigured
+from splitbrain.harness.core.events.run import PhaseBegan, Started
 from splitbrain.harness.core.generators.simulate import quick, simulate
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
 from splitbrain.harness.core.protocols.capabilities import client_of
-from splitbrain.harness.core.protocols.conditions import EVENT, DeclaredConditions, Progress
+from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Progress
 from splitbrain.harness.run.load.pacing import pace_load
 from splitbrain.harness.run.workers.client_worker import BUILTIN_CLIENT_PREFIX, ClientWorker
 from splitbrain.harness.store.journal import Journal
@@ -93,7 +99,7 @@ class _Recording:
         self.held: dict[Any, Any] = {}
         self.broken = False
         self.clients: deque[Any] = deque(maxlen=1000)  # the latest, which include the open ones
-        self.events: list[dict[str, Any]] = []
+        self.events: list[Event] = []
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)
         header = {"splitbrain": 1, "run": f"{name}-{RUN_ID}", "workload": workload, "target": self.plan.target}
@@ -102,8 +108,8 @@ class _Recording:
     def now(self) -> int:
         return round(self.loop.now * 1e9)
 
-    def emit(self, event: str, **fields: Any) -> None:
-        self.events.append({"time": self.now(), "event": event, **fields})
+    def emit(self, event: Event) -> None:
+        self.events.append(msgspec.structs.replace(event, time=self.now()))
 
     def record(self, size: int, broken_size: int, invalid: Path) -> None:
         """Write both runs. A child process goes on with the invalid one."""
@@ -112,7 +118,7 @@ class _Recording:
             self.loop.run(self.run(size, broken_size, invalid))
         self.journal.flush()
         write_plan(self.plan, self.folder / "plan.toml")
-        (self.folder / "events.jsonl").write_bytes(msgspec.json.Encoder().encode_lines(self.events))
+        (self.folder / "events.jsonl").write_bytes(msgspec.json.Encoder().encode_lines(map(encode_event, self.events)))
         if self.child > 0:
             _wait_for(self.child)
 
@@ -137,12 +143,12 @@ class _Recording:
         plan, threads = self.plan, self.workload.context.concurrency
         workers = [ClientWorker(self.workload, self.open_client, NODES[i % len(NODES)]) for i in range(threads)]
         running = Simulation(self.loop, workers, self.journal, use_tasks=plan.workload == "watch")
-        self.emit("start", wall_ns=0)
-        self.emit("nodes", nodes=NODES)
-        self.emit("clients", threads=threads, rate=plan.rate, op_timeout_s=plan.op_timeout)
-        self.emit("faults", faults={"partition": {"possible": True, "why": "", "mechanism": "simulated"}})
-        self.emit(EVENT, **msgspec.to_builtins(DeclaredConditions(list(self.workload.conditions() or ()), {"partition": [Progress()]})))
-        self.emit("phase", phase="healthy")
+        self.emit(Started(wall_ns=0))
+        self.emit(Nodes(NODES))
+        self.emit(ClientsConfigured(threads, plan.rate, plan.op_timeout))
+        self.emit(FaultsRequested({"partition": FaultRequest(possible=True, why="", mechanism="simulated")}))
+        self.emit(ConditionsDeclared(DeclaredConditions(list(self.workload.conditions() or ()), {"partition": [Progress()]})))
+        self.emit(PhaseBegan("healthy"))
         faults = asyncio.ensure_future(self.inject_faults())
         gaps = itertools.cycle(self.sample_gaps())
         await running.run(self.workload.load(), itertools.islice(gaps, size - broken_size))
@@ -151,18 +157,18 @@ class _Recording:
         await running.finish()
         faults.cancel()
         plan.time_limit = max(1.0, round(self.loop.now - plan.healthy))
-        self.emit("phase", phase="heal")
+        self.emit(PhaseBegan("heal"))
         evidence = {"healed": True, "left": [], "ours": [], "tokens": {}}
         self.record_fault(NEMESIS, "heal", {"of": "all"}, {"result": "healed", "evidence": evidence, "not_recovered": []})
         self.twin.refused, self.twin.lost = 0.0, 0.0
-        self.emit("phase", phase="settle")
+        self.emit(PhaseBegan("settle"))
         await asyncio.sleep(3)
-        self.emit("phase", phase="final")
+        self.emit(PhaseBegan("final"))
         self.twin.step_s = FAST_S  # so that all final reads fit into their time limit
         if (final := self.workload.final()) is not None:
             await running.run(final, itertools.repeat(0.0))
             await running.finish()
-        self.emit("phase", phase="end")
+        self.emit(PhaseBegan("end"))
 
     def sample_gaps(self) -> list[float]:
         """Return seconds between invocations, as a run paces this workload."""
@@ -173,7 +179,7 @@ class _Recording:
     async def inject_faults(self) -> None:
         """Isolate each node in turn. The twin knows no links: it only refuses requests and loses answers meanwhile."""
         await asyncio.sleep(self.plan.healthy)
-        self.emit("phase", phase="fault")
+        self.emit(PhaseBegan("fault"))
         for node in itertools.cycle(NODES):
             pairs = [pair for other in NODES if other != node for pair in ([node, other], [other, node])]
             result = {"nodes": [node], "pairs": pairs, "result": "injected", "mechanism": "simulated", "evidence": {"in_place": True}}

@@ -8,11 +8,11 @@ from pathlib import Path
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.faults import EpisodeBegan
 from splitbrain.harness.core.failures import list_failure_names
 from splitbrain.harness.core.protocols.points import PLACES
-from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT
 from splitbrain.harness.core.registry import is_registered, list_registered
-from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.events import load_events
 from splitbrain.harness.store.plan import Plan
 
 
@@ -59,9 +59,9 @@ def adopt_round_length(plan: Plan, folder: Path) -> None:
     """If the run in this folder was measured in episodes, set the time limit to what they took, so that its recorded faults fit."""
     if not plan.is_measured_in_episodes:
         return
-    events = read_events(folder / "events.jsonl")
-    begins = {event["phase"]: event["time"] for event in events if event["event"] == "phase"}
-    if "fault" not in begins or not any(event["event"] == EPISODE_EVENT for event in events):
+    events = load_events(folder / "events.jsonl")
+    begins = events.phase_starts
+    if "fault" not in begins or not events.has(EpisodeBegan):
         return
     if "heal" in begins:
         plan.time_limit = float(max(1, math.ceil((begins["heal"] - begins["fault"]) / 1e9)))

@@ -15,12 +15,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError, UsageError
+from splitbrain.harness.core.events.cluster import NotRemoved
 from splitbrain.harness.core.events.node_names import read_node_labels
+from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.fault_gate import Clearance, judge_faults, load_faults
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.run.planning.setup import add_route_hazards
-from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.events import load_events
 from splitbrain.harness.store.plan import Plan
 
 RECOVERY_POLL_S = 1.0
@@ -127,12 +129,13 @@ class AttachedSeries:
 
 def _read_damage(folder: Path) -> str:
     """Return what a run says it could not restore: nodes that do not serve again, and faults or data that it could not remove."""
-    events = read_events(folder / "events.jsonl")
+    events = load_events(folder / "events.jsonl")
     labels = read_node_labels(events)
     problems = []
     for event in events:
-        if event["event"] == "not-recovered":
-            problems.append(f"{labels.get(event['node'], event['node'])} does not serve again ({event['says']})")
-        elif event["event"] == "not-removed":
-            problems.append(" ".join(str(event["says"]).split()))
+        match event:
+            case NotRecovered():
+                problems.append(f"{labels.get(event.node, event.node)} does not serve again ({event.says})")
+            case NotRemoved():
+                problems.append(" ".join(event.says.split()))
     return "; ".join(problems)

@@ -12,6 +12,9 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.events.cluster import Figures
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.load import LoadEnded
 from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.experiments.batch import run_in_subprocess
 from splitbrain.harness.experiments.fairness import InjectedFault, list_injected_faults
@@ -19,7 +22,7 @@ from splitbrain.harness.experiments.matrix import Row
 from splitbrain.harness.experiments.result_rows import add_row as keep
 from splitbrain.harness.experiments.result_rows import read_rows
 from splitbrain.harness.experiments.result_rows import replace_rows as replace
-from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.events import load_events
 
 __all__ = ["Measurement", "keep", "measure_side", "read_measurements", "replace"]
 
@@ -81,8 +84,8 @@ def _fill_from_history(measurement: Measurement, folder: Path, expected: Sequenc
     """Fill in the latency of ok operations, the throughput, the time of the first anomaly, the faults and the messages per operation."""
     from splitbrain.harness.history.read import read_history
 
-    events, history = read_events(folder / "events.jsonl"), read_history(folder / "history.jsonl")
-    final_ns = next((event["time"] for event in events if event.get("phase") == "final"), None)
+    events, history = load_events(folder / "events.jsonl"), read_history(folder / "history.jsonl")
+    final_ns = events.phase_starts.get("final")
     times = {op.index: op.time for op in history.ops if op.is_client}
     if not times:
         return
@@ -108,13 +111,13 @@ def _fill_from_history(measurement: Measurement, folder: Path, expected: Sequenc
     _fill_from_events(measurement, events, len(latencies_ms))
 
 
-def _fill_from_events(measurement: Measurement, events: Sequence[Mapping[str, Any]], ops: int) -> None:
-    reports = [event["figures"] for event in events if event["event"] == "figures"]
+def _fill_from_events(measurement: Measurement, events: Events, ops: int) -> None:
+    reports = [event.figures for event in events.select(Figures)]
     measurement.files = sorted({name for figures in reports for name in figures.get("files", ())})
     messages = sum(figures.get("messages", 0) for figures in reports)
     measurement.messages_per_op = round(messages / max(1, ops), 1) if messages else None
-    lag = next((event for event in events if event["event"] == "lag"), None)
-    measurement.lag_ms = round(lag["lag_p99_ns"] / 1e6, 1) if lag else 0.0
+    ended = events.first(LoadEnded)
+    measurement.lag_ms = round(ended.stats.lag_p99_ns / 1e6, 1) if ended else 0.0
 
 
 def read_measurements(path: Path, rows: Sequence[Row]) -> list[Measurement]:

@@ -7,11 +7,13 @@ recorded schedule. Each of its *lines* is one fault, with the keys `fault` (its 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import msgspec
 
+from splitbrain.harness.core.events.cluster import Nodes
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.protocols.varied_sql import SQL, HasVariedSql
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.experiments.relative_lines import describe_relative_line
@@ -76,10 +78,10 @@ def _drop_lost_causes(lines: Sequence[Line]) -> list[Line]:
     return [{**line, "when": detach(line["when"])} if isinstance(line.get("when"), str) else line for line in lines]
 
 
-def read_node_roles(events: Iterable[Mapping[str, Any]]) -> dict[str, str]:
+def read_node_roles(events: Events) -> dict[str, str]:
     """Return the role of each node of a run. A target may have more nodes than the plan counts."""
-    nodes_event = next((event for event in events if event["event"] == "nodes"), {})
-    return {node: (nodes_event.get("roles") or {}).get(node, "node") for node in nodes_event.get("nodes", ())}
+    at_start = events.first(Nodes) or Nodes([])
+    return {node: at_start.roles.get(node, "node") for node in at_start.nodes}
 
 
 def simplify_line(line: Line, nodes: Sequence[str]) -> dict[str, Any]:

@@ -11,12 +11,12 @@ import math
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.protocols.points import PLACES
-from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EPISODES_EVENT
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.faults import EpisodeBegan, EpisodesEnded, Places
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Episode
@@ -24,7 +24,7 @@ from splitbrain.harness.experiments.pinned_places import pin_places
 from splitbrain.harness.experiments.reductions import EpisodeCase, ShrinkCase, Variant
 from splitbrain.harness.experiments.relative_lines import Line, follows_primary, name_line, name_numbered_lines, remove_lines
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.events import load_events
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.toml_file import load_toml
@@ -58,7 +58,7 @@ def list_relative_cases(plan: Plan, schedule: str, folder: Path, results: Result
 
     `schedule` is the one that the run was given, if any. The list is empty if that is gone, or did not follow the primary.
     """
-    events = read_events(folder / "events.jsonl")
+    events = load_events(folder / "events.jsonl")
     plays = _list_plays(events)
     if (folder / SOURCE_FILE).is_file():
         schedule = str(folder / SOURCE_FILE)
@@ -70,8 +70,7 @@ def list_relative_cases(plan: Plan, schedule: str, folder: Path, results: Result
     base = ShrinkCase(plan, source.lines, is_relative=True)
     if plays := [play for play in plays if play.name in source.episodes]:
         base = _fix_failover_time(base, events).with_changes(healthy=min(plan.healthy, MAX_HEALTHY_S))
-        has_places = any(event["event"] == PLACES for event in events)
-        faults = fault_intervals(read_history(folder / "history.jsonl")) if has_places else []
+        faults = fault_intervals(read_history(folder / "history.jsonl")) if events.has(Places) else []
         return _list_episode_cases(base, source, plays, _list_suspects(results, anomaly), faults)
     if not follows_primary(source.lines):
         return []
@@ -106,21 +105,20 @@ def read_written_case(plan: Plan, schedule: Path) -> ShrinkCase:
     return ShrinkCase(plan, source.lines, list(source.episodes.values()), is_relative=True)
 
 
-def _list_plays(events: Sequence[Mapping[str, Any]]) -> list[_Play]:
-    begun = [event for event in events if event["event"] == EPISODE_EVENT]
+def _list_plays(events: Events) -> list[_Play]:
+    begun = events.select(EpisodeBegan)
     if not begun:
         return []
-    heal = next((event for event in events if event["event"] == "phase" and event["phase"] == "heal"), events[-1])
-    following = [*begun[1:], heal]
-    return [_Play(str(event.get("name")), event["time"] / 1e9, end["time"] / 1e9) for event, end in zip(begun, following, strict=True)]
+    ends = [*(episode.time for episode in begun[1:]), events.phase_starts.get("heal", events.end)]
+    return [_Play(episode.name, episode.time / 1e9, end / 1e9) for episode, end in zip(begun, ends, strict=True)]
 
 
-def _fix_failover_time(case: ShrinkCase, events: Sequence[Mapping[str, Any]]) -> ShrinkCase:
+def _fix_failover_time(case: ShrinkCase, events: Events) -> ShrinkCase:
     """Give a case the failover time that its run has measured. An episode that is played alone may never show it."""
-    summary = next((event for event in events if event["event"] == EPISODES_EVENT), {})
-    if "measured_failover_s" not in summary:
+    summary = events.first(EpisodesEnded)
+    if summary is None or summary.measured_failover_s is None:
         return case
-    return case.with_changes(target_options={**case.plan.target_options, "T": summary["measured_failover_s"]})
+    return case.with_changes(target_options={**case.plan.target_options, "T": summary.measured_failover_s})
 
 
 def _list_suspects(results: Results, anomaly: str) -> list[Episode]:

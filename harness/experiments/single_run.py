@@ -19,7 +19,6 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
-from splitbrain.harness.check.explanations.run_failures import CRASHED
 from splitbrain.harness.clusters.logins import Rejections, add_rejections, get_rejections
 from splitbrain.harness.core.errors import (
     EXIT_INTERNAL,
@@ -30,6 +29,9 @@ from splitbrain.harness.core.errors import (
     format_error,
     summarize_error,
 )
+from splitbrain.harness.core.events.codec import encode_event
+from splitbrain.harness.core.events.load import LoadEnded
+from splitbrain.harness.core.events.run import RunCrashed
 from splitbrain.harness.core.masking import get_registered_secrets, mask, register_secrets
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
@@ -47,7 +49,7 @@ from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.supervise import ProcessExit, supervise
 from splitbrain.harness.store.crashes import SweepSettings
-from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.events import load_events
 from splitbrain.harness.store.files import mask_files, replace_file
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
@@ -294,13 +296,12 @@ def _report_crash(process_exit: ProcessExit, folder: Path, quiet: bool) -> None:
 def _record_failure(folder: Path, message: str, details: str) -> None:
     """Store a crash as an event, so that every later check of the folder reports it too."""
     with contextlib.suppress(OSError):  # a full disk
-        events = read_events(folder / "events.jsonl")
-        cut_short = not any(event["event"] == "lag" for event in events)  # the event `lag` is emitted after the final reads
-        event = {"time": events[-1]["time"] if events else 0, "event": CRASHED, "says": message, "cut_short": cut_short}
+        events = load_events(folder / "events.jsonl")
+        event = RunCrashed(message, cut_short=not events.has(LoadEnded), time=events.end)
         with (folder / "events.jsonl").open("ab+") as file:
             file.seek(0)
             file.truncate(file.read().rfind(b"\n") + 1)  # drops a line that the crash left incomplete
-            file.write(msgspec.json.encode(event) + b"\n")
+            file.write(msgspec.json.encode(encode_event(event)) + b"\n")
         if details:
             replace_file(folder / CRASH_FILE, mask(details))
 

@@ -14,11 +14,12 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from splitbrain.harness.core.events.messages import NetworkOpened
 from splitbrain.harness.core.message import encode, is_client
 from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.verdict import Anomaly
-from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.events import load_events
 from splitbrain.harness.store.files import is_regular_file
 from splitbrain.harness.store.messages import MESSAGES_FILE, JournalEntry
 
@@ -94,13 +95,13 @@ def draw_anomaly_messages(folder: Path, anomaly: Anomaly) -> list[str]:
         return []
     try:
         calls = _read_calls(folder / "history.jsonl", anomaly.ops)
-        network_start_ns = next((event["time"] for event in read_events(folder / "events.jsonl") if event["event"] == "network"), None)
-        if not calls or network_start_ns is None:
+        network = load_events(folder / "events.jsonl").first(NetworkOpened)
+        if not calls or network is None:
             return []
-        chosen = _select_messages(path, network_start_ns, calls)
+        chosen = _select_messages(path, network.time, calls)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, OSError):  # a damaged file
         return []
-    return draw_messages(chosen, network_start_ns) if chosen else []
+    return draw_messages(chosen, network.time) if chosen else []
 
 
 def draw_first_diagram(folder: Path, anomalies: Sequence[Anomaly]) -> list[str]:

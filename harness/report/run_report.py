@@ -127,7 +127,7 @@ class HistoryReport(RunReport):
         from splitbrain.harness.report.text import upgrade_results, write_merged_log
 
         case = self._read_case()
-        write_merged_log(case, upgrade_results(self.results, case.context.events, Path(case.path)))
+        write_merged_log(case, upgrade_results(self.results, case.context.log, Path(case.path)))
 
     def _read_case(self) -> Case:
         try:

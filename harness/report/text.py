@@ -9,7 +9,6 @@ import shlex
 import textwrap
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
@@ -19,15 +18,21 @@ from splitbrain.harness.check.final_reads.final_wait import describe_final_wait
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.known.known_findings import match_known_finding
 from splitbrain.harness.check.timeline.intervals import FaultInterval
+from splitbrain.harness.core.events.cluster import ClockOffsets, Nodes
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.load import Backoff, InterpreterStats, LoadEnded, SideReadDone, SideReadersBegan
 from splitbrain.harness.core.events.node_names import read_services
-from splitbrain.harness.core.protocols.varied_sql import SQL
-from splitbrain.harness.core.row_events import READ_EVENT, READERS_EVENT
+from splitbrain.harness.core.events.primaries import TermBegan, TermEnded
+from splitbrain.harness.core.events.recovery import Awaiting, Rejoining
+from splitbrain.harness.core.events.run import PhaseBegan
+from splitbrain.harness.core.events.subject import SqlPrepared
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines
-from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data
+from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.report.advice import describe_reference_test
 from splitbrain.harness.report.brief import format_brief, point_to_details
 from splitbrain.harness.report.brief_history import build_brief_parts
+from splitbrain.harness.report.event_text import list_event_texts
 from splitbrain.harness.report.explain import format_log_quotes
 from splitbrain.harness.report.failures import isolate_failure, write_files
 from splitbrain.harness.report.key_names import find_run_prefix, read_header_field, strip_prefix, strip_run_prefix
@@ -45,22 +50,34 @@ from splitbrain.harness.report.summary import (
     wrap_paragraph,
 )
 from splitbrain.harness.report.violations import describe_kept_data
-from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.events import load_events
 from splitbrain.harness.store.logs import MERGED_LOG
 from splitbrain.harness.store.plan import read_plan
 from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results
 
 MAX_EXAMPLES = 3  # anomalies shown in full; results.json has all
-READ_EVENTS = (READERS_EVENT, READ_EVENT)
-UNLISTED_EVENTS = ("phase", "lag", "offset", SQL, "rejoining", "term-began", "term-ended", "awaiting", "backoff", *READ_EVENTS)
+UNLISTED_EVENTS = (
+    PhaseBegan,
+    LoadEnded,
+    ClockOffsets,
+    SqlPrepared,
+    Rejoining,
+    TermBegan,
+    TermEnded,
+    Awaiting,
+    Backoff,
+    SideReadersBegan,
+    SideReadDone,
+)
 MAX_FAULTS = 4  # the likeliest causes among active faults; `explain` names all
 
 
-def format_verdict(results: Results, in_full: bool = False, events: Sequence[dict[str, Any]] = ()) -> str:
+def format_verdict(results: Results, in_full: bool = False, events: Events | None = None) -> str:
     """Return the brief verdict or, with `in_full`, the whole summary and the details. `events` are those of a run."""
     if not in_full:
         return "\n".join(format_brief(build_brief_parts(results), get_output_width()))
-    return "\n".join([*format_summary(results, get_output_width()), *format_details(RunData(results, events))])
+    run = RunData(results, events.for_users() if events else ())
+    return "\n".join([*format_summary(results, get_output_width()), *format_details(run)])
 
 
 def format_details(run: RunData) -> list[str]:
@@ -140,9 +157,9 @@ def _format_final_state(results: Results) -> Iterable[str]:
 def format_run_verdict(folder: Path, results: Results, in_full: bool = False) -> str:
     """Return a stored run's verdict, followed by the commands that repeat it and show more."""
     has_schedule = (folder / "schedule.toml").is_file()  # a run that replays the steps of a spec has none
-    events: Sequence[dict[str, Any]] = ()
+    events = Events()
     with isolate_failure("reading the run's events", results.path):
-        events = read_events(folder / "events.jsonl")
+        events = load_events(folder / "events.jsonl")
     results = upgrade_results(results, events, folder)
     commands = dict(list_next_steps(folder, results))
     if note := describe_reference_test(results):
@@ -164,13 +181,13 @@ def format_run_verdict(folder: Path, results: Results, in_full: bool = False) ->
     return escape_lines("\n".join(lines))
 
 
-def upgrade_results(results: Results, events: Sequence[dict[str, Any]], folder: Path) -> Results:
+def upgrade_results(results: Results, events: Events, folder: Path) -> Results:
     """Return a copy of stored results with the facts that earlier releases did not store. The verdict is unchanged."""
     results = msgspec.structs.replace(results)
     with isolate_failure("the summary of the events", results.path):
         if events:
             results.services = read_services(events)
-            add_run_facts(results, events, folder)
+            add_run_facts(results, events.for_users(), folder)
     if not results.incomplete:  # they stored these only among the notes
         results.incomplete = [note for note in results.notes if note.startswith(INCOMPLETE_PREFIX)]
     if ".py" in str(results.tested.get("target")) and (target := read_header_field(folder, "target")):  # they stored the file's name
@@ -197,11 +214,10 @@ def list_next_steps(folder: Path, results: Results) -> Iterator[tuple[str, str]]
 def write_report(case: Case, results: Results) -> None:
     """Write results.json, report.md, clocks.svg and merged.log next to the history. If one fails, warn and still write the others."""
     folder = Path(case.path)
-    offsets = (label_nodes_in_data(event, results.names) if event["event"] == "offset" else event for event in case.context.events)
     files: dict[str, Callable[[], str | bytes]] = {
         "results.json": results.to_json,
         "report.md": lambda: format_markdown_report(case, results),
-        "clocks.svg": lambda: draw_clock_chart(list(offsets)),
+        "clocks.svg": lambda: draw_clock_chart(case.context.log, results.names),
     }
     write_files(folder, files)
     write_merged_log(case, results, only_if_quick=True)  # a large one must not delay the verdict or a series, and comes with the page
@@ -219,15 +235,15 @@ def write_merged_log(case: Case, results: Results, only_if_quick: bool = False) 
 
 def format_markdown_report(case: Case, results: Results) -> str:
     """Return report.md: the verdict, the run's phases, every fault with its proof, and every anomaly in full."""
-    events = case.context.events
+    events = case.context.log
     sections: dict[str, Callable[[], Iterable[str]]] = {
         "phases": lambda: _format_phases(case),
         "faults": lambda: _format_faults(case.timeline.faults, results),
-        "panels": lambda: _format_panels(RunData(results, events, Path(case.path))),
+        "panels": lambda: _format_panels(RunData(results, events.for_users(), Path(case.path))),
         "anomalies": lambda: _format_anomalies(results),
         "events": lambda: _format_events(events, results),
     }
-    return format_markdown_page(case.path, format_summary(results), format_details(RunData(results, events)), sections)
+    return format_markdown_page(case.path, format_summary(results), format_details(RunData(results, events.for_users())), sections)
 
 
 def _format_phases(case: Case) -> Iterator[str]:
@@ -235,7 +251,7 @@ def _format_phases(case: Case) -> Iterator[str]:
     yield from (
         f"| {format_markdown_cell(phase.name)} | {phase.start / 1e9:.1f} s | {phase.end / 1e9:.1f} s |" for phase in case.context.phases
     )
-    yield from (_format_lag(event) for event in case.context.events if event["event"] == "lag")
+    yield from (_format_lag(event.stats) for event in case.context.log.select(LoadEnded))
 
 
 def _format_panels(run: RunData) -> Iterator[str]:
@@ -255,27 +271,20 @@ def _format_anomalies(results: Results) -> Iterator[str]:
         yield from ["", *format_code_block(label_nodes(strip_prefix(line, prefix), results.names) for line in lines)]
 
 
-def _format_events(events: Sequence[dict[str, Any]], results: Results) -> list[str]:
-    listed_events = [event for event in events if event["event"] not in UNLISTED_EVENTS]
-    entries = ((event, _format_fields(event)) for event in listed_events[:200])
-    entries = ((event, fields if event["event"] == "nodes" else label_nodes(fields, results.names)) for event, fields in entries)
-    return [
-        "",
-        "## Events",
-        "",
-        *format_code_block(f"{event['time'] / 1e9:7.2f} s  {event['event']}  {fields}" for event, fields in entries),
-    ]
+def _format_events(events: Events, results: Results) -> list[str]:
+    listed = [text for text in list_event_texts(events) if not isinstance(text.event, UNLISTED_EVENTS)]
+    lines = []
+    for text in listed[:200]:
+        fields = text.fields if isinstance(text.event, Nodes) else label_nodes(text.fields, results.names)
+        lines.append(f"{text.event.time / 1e9:7.2f} s  {text.event.tag}  {fields}")
+    return ["", "## Events", "", *format_code_block(lines)]
 
 
-def _format_lag(event: dict[str, Any]) -> str:
+def _format_lag(stats: InterpreterStats) -> str:
     """Describe how late operations were dispatched. Lag widens intervals, so it can hide anomalies but not cause false ones."""
-    late = f"99 % below {event.get('lag_p99_ns', 0) / 1e6:.1f} ms, worst {event.get('lag_max_ns', 0) / 1e6:.1f} ms"
-    given_up = f"; {event['abandoned']} calls exceeded their timeout" if event.get("abandoned") else ""
-    return f"\nScheduling lag of {event.get('invocations', 0)} operations: {late}{given_up}. Lag can hide anomalies, but cannot cause them."
-
-
-def _format_fields(event: dict[str, Any]) -> str:
-    return ", ".join(f"{key}={value}" for key, value in event.items() if key not in ("time", "event"))
+    late = f"99 % below {stats.lag_p99_ns / 1e6:.1f} ms, worst {stats.lag_max_ns / 1e6:.1f} ms"
+    given_up = f"; {stats.abandoned} calls exceeded their timeout" if stats.abandoned else ""
+    return f"\nScheduling lag of {stats.invocations} operations: {late}{given_up}. Lag can hide anomalies, but cannot cause them."
 
 
 def _format_faults(intervals: Sequence[FaultInterval], results: Results) -> list[str]:

@@ -326,7 +326,7 @@ def test_recovery_gets_several_failover_times(trouble, options, valid):
     [
         ("interrupted", {}),
         ("cluster", {"cluster": "url"}),
-        ("may-exit", {"nodes": ["n1"], "for_good": True}),
+        ("may-exit", {"token": "1", "nodes": ["n1"], "for_good": True}),
         ("stalled", {"since": to_ns(16)}),
     ],
 )

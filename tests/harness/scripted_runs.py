@@ -59,7 +59,7 @@ class RunBuilder:
         events = [
             {"time": 0, "event": "start", "wall_ns": 0},
             {"time": 0, "event": "nodes", "nodes": self.nodes, **self.cluster},
-            {"time": 0, "event": "faults", "faults": {kind: {"possible": True} for kind in self.kinds}},
+            {"time": 0, "event": "faults", "faults": {kind: {"possible": True, "why": ""} for kind in self.kinds}},
             *({"time": at * S, "event": "phase", "phase": phase} for phase, at in self.phases.items()),
         ]
         for name, rows in (("history", lines), ("events", sorted([*events, *self.events], key=lambda event: event["time"]))):

@@ -153,12 +153,13 @@ def _locate_nodes(plan: Plan, target: Target, options: DiffOptions, folder: Path
 def _join_local_run(folder: Path, target: Target) -> ClientSite:
     """Join the network namespace of a local run that is still running, and return its nodes."""
     from splitbrain.harness.clusters.local.join import join_run_network
-    from splitbrain.harness.store.events import read_events
+    from splitbrain.harness.core.events.cluster import ClusterDescribed
+    from splitbrain.harness.store.events import load_events
 
     run_id = folder.name.rpartition("-")[2]
-    events = read_events(folder / "events.jsonl")
-    addresses = next((event.get("addresses") for event in events if event["event"] == "cluster"), None)
-    has_ended = any(event.get("phase") == "end" for event in events)
+    events = load_events(folder / "events.jsonl")
+    addresses = next((cluster.addresses for cluster in events.select(ClusterDescribed)), None)
+    has_ended = "end" in events.phase_starts
     why = join_run_network(run_id) if addresses or has_ended else "its nodes are not up yet"
     if why or not addresses:
         raise UsageError(f"{folder.name}: {why}", way_out="start the run with --keep to leave its nodes running")

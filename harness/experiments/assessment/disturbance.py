@@ -10,13 +10,14 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from splitbrain.harness.check.assessed_row import CRASH
 from splitbrain.harness.check.row_verdict import Try, judge_row
+from splitbrain.harness.core.events.exits import UnexpectedExit
+from splitbrain.harness.core.events.run import Stalled
 from splitbrain.harness.core.overload import measure_overload_s
 from splitbrain.harness.experiments.assessment.player import Attempt
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import AssessmentRecord, Part
-from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.events import load_events
 
 MAX_STALL_NS = 1e9  # of the clients' process; the nodes may have stood still for as long, which can set off an election
 OVERLOADED = "the machine was overloaded"
@@ -27,8 +28,8 @@ NO_VERDICT = "its run had no verdict"
 def explain_disturbance(attempt: Attempt, folder: Path, record: AssessmentRecord) -> str:
     """Return why the row must be played again, or "". `folder` is that of the assessment."""
     if attempt.failed_run is not None:  # it leaves no rulings, so a second try would hide that a node has exited in it
-        events = read_events(attempt.failed_run.folder / "events.jsonl")
-        return "" if any(event["event"] == CRASH for event in events) else NO_VERDICT
+        events = load_events(attempt.failed_run.folder / "events.jsonl")
+        return "" if events.has(UnexpectedExit) else NO_VERDICT
     if attempt.results is None:  # nothing was injected
         return ""
     played = Try(attempt.part, attempt.results, record.is_cache(attempt.part.service), record.accepted)
@@ -47,11 +48,11 @@ def mark_first_try(part: Part, why: str) -> Part:
 
 
 def _was_overloaded(run: Path, row: AssessedRow) -> bool:
-    events = read_events(run / "events.jsonl")
+    events = load_events(run / "events.jsonl")
     end_ns = math.inf
     if row.valid is True:  # its figures are complete once the system has recovered
-        end_ns = next((event["time"] for event in events if event.get("phase") == "settle"), math.inf)
-    stalls_ns = [event["time"] - event["since"] for event in events if event["event"] == "stalled" and event["since"] < end_ns]
+        end_ns = events.phase_starts.get("settle", math.inf)
+    stalls_ns = [stall.time - stall.since for stall in events.select(Stalled) if stall.since < end_ns]
     return bool(measure_overload_s(events, end_ns=end_ns)) or max(stalls_ns, default=0) >= MAX_STALL_NS
 
 

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, UsageError
+from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.failures.declaration import Failure
 from splitbrain.harness.experiments import single_run
@@ -29,7 +30,7 @@ from splitbrain.harness.experiments.single_run import HistoryRun, RunEnd
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.store.assessment import PARTS_FOLDER, Part
-from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.events import load_events
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import create_run_folder
 
@@ -164,7 +165,7 @@ class Player:
         self._surveyed.clear()
         run = HistoryRun(setup, quiet, self._stage.request.confirmed, decision, partial(self._create_part_folder, part, setup))
         end = single_run.complete_run(run)
-        attempt.warnings.update(event["says"] for event in read_events(end.folder / "events.jsonl") if event["event"] == "warning")
+        attempt.warnings.update(warning.says for warning in load_events(end.folder / "events.jsonl").select(Warned))
         attempt.results = end.results
         if end.is_interrupted or end.exit_code == EXIT_INTERRUPTED:
             raise KeyboardInterrupt

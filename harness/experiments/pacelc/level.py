@@ -9,7 +9,7 @@ unknown.
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +19,8 @@ from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.check.timeline.intervals import FaultInterval, fault_intervals
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.cluster import Figures
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.protocols.private_targets import TeachingStore
 from splitbrain.harness.core.protocols.target import Target, get_failover_time
 from splitbrain.harness.experiments.batch import run_in_subprocess
@@ -29,7 +31,7 @@ from splitbrain.harness.experiments.pacelc.window import Span, Window, extract_w
 from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
-from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.events import load_events
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
 
@@ -148,7 +150,7 @@ def analyze_run(level: str, plan: Plan, folder: Path) -> LevelResult:
         partition_window,
         sides,
     )
-    _predict(level_result, target, plan.seed, healthy_span, read_lags, read_events(folder / "events.jsonl"))
+    _predict(level_result, target, plan.seed, healthy_span, read_lags, load_events(folder / "events.jsonl"))
     return level_result
 
 
@@ -190,9 +192,7 @@ def _check_window(history: History, calls: Sequence[Call], read_lags: Sequence[R
     return window
 
 
-def _predict(
-    level_result: LevelResult, target: Target, seed: int, span: Span, read_lags: Sequence[ReadLag], events: Sequence[Mapping[str, Any]]
-) -> None:
+def _predict(level_result: LevelResult, target: Target, seed: int, span: Span, read_lags: Sequence[ReadLag], events: Events) -> None:
     """Add the prediction to the measurements, or the reason why there is none."""
     quorum = target.quorum(len(span.nodes)) if isinstance(target, TeachingStore) else None
     if quorum is None:
@@ -206,14 +206,13 @@ def _predict(
     level_result.predicted = pbs.compare_with_reads(pbs.simulate_visibility_times(times, quorum, len(span.nodes), seed), reads)
 
 
-def collect_round_trips(events: Sequence[Mapping[str, Any]], span: Span) -> pbs.ReplicaTimes:
+def collect_round_trips(events: Events, span: Span) -> pbs.ReplicaTimes:
     """Return the round-trip times that the nodes measured in the span. They report ages, since their clocks differ from ours."""
     times = pbs.ReplicaTimes([], [])
-    for event in events:
-        if event["event"] == "figures":
-            for ago_s, replica_kind, ms in event["figures"].get("trips", ()):
-                if span.start <= event["time"] - _to_ns(ago_s) < span.end:
-                    getattr(times, replica_kind).append(ms)
+    for event in events.select(Figures):
+        for ago_s, replica_kind, ms in event.figures.get("trips", ()):
+            if span.start <= event.time - _to_ns(ago_s) < span.end:
+                getattr(times, replica_kind).append(ms)
     return times
 
 

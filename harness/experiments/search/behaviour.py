@@ -14,12 +14,16 @@ import contextlib
 import json
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice, pairwise
 from pathlib import Path
-from typing import Any
 
 from splitbrain.harness.check.timeline.primary_polls import Polls
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.exits import UnexpectedExit
+from splitbrain.harness.core.events.recovery import NotRecovered
+from splitbrain.harness.core.events.replicas import ReplicasCompared
+from splitbrain.harness.core.events.run import RunLost
 from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.experiments.search.availability import TimedFeature, describe_availability, extract_timed_availability
 from splitbrain.harness.history.history import History
@@ -83,12 +87,12 @@ def _describe_convergence(entries: int, seconds: float | None) -> str:
     return f"{difference}, and agreeing after about {seconds:g} s or more"
 
 
-def extract_features(folder: Path, history: History, events: Sequence[Mapping[str, Any]]) -> frozenset[str]:
+def extract_features(folder: Path, history: History, events: Events) -> frozenset[str]:
     """Return all features of a stored run, from the start of its load to the end of its final reads."""
     return frozenset(extract_timed_features(folder, history, events))
 
 
-def read_log_lines(folder: Path, events: Sequence[Mapping[str, Any]]) -> dict[str, list[LogLine]]:
+def read_log_lines(folder: Path, events: Events) -> dict[str, list[LogLine]]:
     """Return the first lines that each node logged from the start of the load on."""
     _, begin, end = _find_phases(events)
     lines: dict[str, list[LogLine]] = {}
@@ -98,13 +102,13 @@ def read_log_lines(folder: Path, events: Sequence[Mapping[str, Any]]) -> dict[st
     return lines
 
 
-def _find_phases(events: Sequence[Mapping[str, Any]]) -> tuple[dict[str, int], int, int]:
+def _find_phases(events: Events) -> tuple[dict[str, int], int, int]:
     """Return when each phase began, when the load began, and when the final reads ended."""
-    phases = {event["phase"]: int(event["time"]) for event in events if event["event"] == "phase"}
-    return phases, phases.get("healthy", 0), phases.get("down", int(events[-1]["time"]) if events else 0)
+    phases = events.phase_starts
+    return phases, phases.get("healthy", 0), phases.get("down", events.end)
 
 
-def extract_timed_features(folder: Path, history: History, events: Sequence[Mapping[str, Any]]) -> dict[str, float | None]:
+def extract_timed_features(folder: Path, history: History, events: Events) -> dict[str, float | None]:
     """Map each feature to the second of the fault phase at which it first appeared, or to None if it describes the whole run."""
     phases, begin, end = _find_phases(events)
     first_seen_s: dict[str, float | None] = dict.fromkeys((*_extract_replica_features(events), *_extract_exit_features(events)))
@@ -158,11 +162,11 @@ def _extract_log_features(lines: Mapping[str, Sequence[LogLine]]) -> Iterator[Ti
         yield f"order {first} > {second}: {'same' if first_node == second_node else 'other'} node", time
 
 
-def _extract_primary_features(events: Sequence[Mapping[str, Any]]) -> Iterator[TimedFeature]:
+def _extract_primary_features(events: Events) -> Iterator[TimedFeature]:
     """Yield the recent sequence of primaries at each change. Nodes are numbered by first appearance, as in 1 > 1+2 > 2."""
     numbers: dict[str, int] = {}
     steps = []
-    for poll in Polls(events).seen:
+    for poll in Polls(events.for_users()).seen:
         steps.append("+".join(map(str, sorted(numbers.setdefault(node, len(numbers) + 1) for node in sorted(poll.primaries)))))
         yield f"primaries {' > '.join(steps[-4:])}", poll.time
 
@@ -182,20 +186,16 @@ def _extract_error_features(history: History) -> Iterator[TimedFeature]:
         yield f"op {f} {type_} {error}: {bucket_count(count)} on {len(nodes_by_kind[f, type_, error])}", first_time[f, type_, error]
 
 
-def _extract_replica_features(events: Iterable[Mapping[str, Any]]) -> Iterator[str]:
+def _extract_replica_features(events: Events) -> Iterator[str]:
     """Yield features for how far the replicas diverged after heals, and for how long."""
-    for event in events:
-        if event["event"] == "convergence":
-            yield f"replicas apart at most {bucket_count(event.get('worst', 0))}, at the end {bucket_count(event.get('still', 0))}"
-            for heal in event.get("heals", ()):
-                convergence_s = heal.get("equal_after_s")
-                yield (
-                    f"replicas apart after a heal {bucket_count(heal.get('apart', 0))}, for "
-                    f"{'good' if convergence_s is None else bucket_count(round(convergence_s * STEPS_PER_SECOND))}"
-                )
+    for event in events.select(ReplicasCompared):
+        yield f"replicas apart at most {bucket_count(event.result.worst)}, at the end {bucket_count(event.result.still)}"
+        for heal in event.result.heals:
+            duration = "good" if heal.equal_after_s is None else bucket_count(round(heal.equal_after_s * STEPS_PER_SECOND))
+            yield f"replicas apart after a heal {bucket_count(heal.apart)}, for {duration}"
 
 
-def _extract_exit_features(events: Iterable[Mapping[str, Any]]) -> Iterator[str]:
+def _extract_exit_features(events: Events) -> Iterator[str]:
     """Yield features for services that exited on their own and nodes that did not recover."""
-    counts = Counter(event["event"] for event in events if event["event"] in ("unexpected-exit", "not-recovered", "lost"))
+    counts = Counter(event.tag for event in events.select(UnexpectedExit, NotRecovered, RunLost))
     yield from (f"{kind}: {count}" for kind, count in counts.items())

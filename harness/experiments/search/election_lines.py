@@ -19,11 +19,12 @@ from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import chain
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 
-from splitbrain.harness.check.timeline.primary_polls import TERM_BEGAN, TERM_ENDED
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.primaries import TermBegan, TermEnded
 from splitbrain.harness.experiments.reductions import Line, parse_schedule_time
 from splitbrain.harness.experiments.search.behaviour import make_log_template
 from splitbrain.harness.store.logs import LogLine
@@ -74,22 +75,15 @@ class _Match(NamedTuple):
     first_times: Mapping[int, int]
 
 
-def learn_election_lines(
-    logs: Mapping[str, Sequence[LogLine]], events: Sequence[Mapping[str, Any]], faults: Sequence[Line] = ()
-) -> list[ElectionLine]:
+def learn_election_lines(logs: Mapping[str, Sequence[LogLine]], events: Events, faults: Sequence[Line] = ()) -> list[ElectionLine]:
     """Return the best lines for each role in one run. `logs` has the lines of each node, and `faults` is its recorded schedule."""
-    faults_begin = next((event["time"] for event in events if event.get("phase") == "fault"), 0)
-    changes = [event for event in events if event["event"] in (TERM_BEGAN, TERM_ENDED) and event["at"] > faults_begin]
-    wins = [
-        _Occasion({event["node"]}, event["at"] - BEFORE_CLAIM_NS, event["at"] + AFTER_CLAIM_NS)
-        for event in changes
-        if event["event"] == TERM_BEGAN
-    ]
+    faults_begin = events.phase_starts.get("fault", 0)
+    begun = [term for term in events.select(TermBegan) if term.at > faults_begin]
+    wins = [_Occasion({term.node}, term.at - BEFORE_CLAIM_NS, term.at + AFTER_CLAIM_NS) for term in begun]
     if len(wins) < MIN_OCCASIONS:
         return []
-    losses = [
-        _Occasion({event["node"]}, event["last_seen"], event["at"] + AFTER_CLAIM_NS) for event in changes if event["event"] == TERM_ENDED
-    ]
+    ended = [term for term in events.select(TermEnded) if term.at > faults_begin]
+    losses = [_Occasion({term.node}, term.last_seen, term.at + AFTER_CLAIM_NS) for term in ended]
     lines_by_text = _index_texts(line for lines in logs.values() for line in lines)
     winners = _rank(WINNER, _match_texts(lines_by_text, wins))
     # What the other nodes log until the winner announces its victory is their vote. Afterwards, they are following it.

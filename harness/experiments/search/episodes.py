@@ -14,7 +14,8 @@ from itertools import pairwise
 from random import Random
 from typing import Any
 
-from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EPISODES_EVENT
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.faults import EpisodeBegan, EpisodesEnded
 from splitbrain.harness.experiments.search.credit import Step, TraitScores
 from splitbrain.harness.experiments.search.mutation import GeneratedSchedule, format_ms
 
@@ -65,14 +66,14 @@ def compose_episodes(episodes: Sequence[str], background: str, failover_s: float
     return GeneratedSchedule([_make_background_line(background, failover_s)], f"episodes with {background}", chosen)
 
 
-def observe_episodes(events: Sequence[Mapping[str, Any]], background: str) -> list[Step]:
+def observe_episodes(events: Events, background: str) -> list[Step]:
     """Return a step for each episode that a run has played to its end. Its calm is a part of it."""
-    faults_begin = next((event["time"] for event in events if event.get("phase") == "fault"), 0)
-    starts = [(event["name"], (event["time"] - faults_begin) / 1e9) for event in events if event["event"] == EPISODE_EVENT]
+    faults_begin = events.phase_starts.get("fault", 0)
+    starts = [(episode.name, (episode.time - faults_begin) / 1e9) for episode in events.select(EpisodeBegan)]
     # If the time limit has cut the last one short, that keeps its turn.
-    played = next((event["played"] for event in events if event["event"] == EPISODES_EVENT), ())
-    if starts and len(played) == len(starts):
-        starts.append(("", (events[-1]["time"] - faults_begin) / 1e9))
+    summary = events.first(EpisodesEnded)
+    if starts and summary and len(summary.played) == len(starts):
+        starts.append(("", (events.end - faults_begin) / 1e9))
     steps, previous = [], ""
     for (name, at_s), (_, next_s) in pairwise(starts):
         traits = [*_list_traits(name, previous, background), _name_trait(background)]

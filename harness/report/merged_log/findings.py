@@ -13,6 +13,7 @@ from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.util.formatting import shorten
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import Call, History
+from splitbrain.harness.report.event_text import list_event_texts
 from splitbrain.harness.report.merged_log.entries import NO_TIME, Entry
 from splitbrain.harness.report.page.groups import is_type_allowed
 from splitbrain.harness.report.pictures.op_text import OUTCOME_NAMES, list_steps
@@ -47,13 +48,13 @@ def find_moment(anomaly: Anomaly, scene: Scene) -> int:
         return int(witness["from_s"] * 1e9)
     if times := [op.time for op in _list_cited_ops(anomaly, scene.history) if op.is_client]:
         # The last operation completes the contradiction. But a final read only shows what happened long before.
-        final = next((event["time"] for event in scene.events if event.get("phase") == "final"), NO_TIME)
+        final = scene.events.phase_starts.get("final", NO_TIME)
         return max((time for time in times if time < final), default=min(times))
     if isinstance(time := witness.get("time"), int):
         return time
     # A finding such as `not-recovered` repeats an event.
-    events = (event for event in scene.events if event["event"] == anomaly.type and event.get("node") == witness.get("node"))
-    return next((event["time"] for event in events), NO_TIME)
+    texts = (text for text in list_event_texts(scene.events) if text.event.tag == anomaly.type)
+    return next((text.event.time for text in texts if text.node == (witness.get("node") or "")), NO_TIME)
 
 
 def list_finding_entries(scene: Scene, places: Mapping[int, Place]) -> list[Entry]:

@@ -35,7 +35,7 @@ class MergedLog:
         self._folder = Path(case.path)
         self._scene = Scene(case.timeline, results)
         self._nodes = case.context.nodes
-        self._clock = read_clock(case.context.events)
+        self._clock = read_clock(case.context.log)
         self._files = find_service_logs(self._folder / "logs")
         self.names = _name_nodes(self._files, results.names)
 

@@ -6,10 +6,11 @@ The file may come from anybody. Its lines keep their order and their numbers, wh
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, BinaryIO, NamedTuple
+from typing import BinaryIO, NamedTuple
 
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.masking import mask_distinctive
 from splitbrain.harness.core.util.colours import strip_colours
 from splitbrain.harness.core.util.formatting import escape_line
@@ -45,13 +46,10 @@ class RunClock(NamedTuple):
         return earliest + (time_of_day - self.origin - earliest) % DAY_NS
 
 
-def read_clock(events: Sequence[Mapping[str, Any]]) -> RunClock:
+def read_clock(events: Events) -> RunClock:
     """Return the clock of the run that had these events."""
-    duration = max((event["time"] for event in events), default=0)
-    for event in events:
-        if event["event"] == "start" and isinstance(event.get("wall_ns"), int):
-            return RunClock(event["wall_ns"] - event["time"], duration)
-    return RunClock(None, duration)
+    duration = max((event.time for event in events), default=0)
+    return RunClock(events.wall_origin_ns, duration)
 
 
 def read_node_entries(path: Path, name: str, clock: RunClock) -> Iterator[Entry]:

@@ -9,45 +9,51 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval, describe_value, get_heal_evidence, name_fault
+from splitbrain.harness.core.events.cluster import ClusterDescribed
+from splitbrain.harness.core.events.exits import ExitApart, ExitByOthers, UnexpectedExit
+from splitbrain.harness.core.events.messages import NetworkOpened
+from splitbrain.harness.core.events.recovery import Rejoined
+from splitbrain.harness.core.events.run import Interrupted, PhaseBegan, Stalled, StepPlayed, SweepProgress
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.util.formatting import merge_repeats
 from splitbrain.harness.core.util.node_labels import label_nodes, split_quoted_output
+from splitbrain.harness.report.event_text import EventText, list_event_texts
 from splitbrain.harness.report.merged_log.entries import Entry, make_own_entry
 from splitbrain.harness.report.merged_log.findings import tag_faults
 from splitbrain.harness.report.pictures.scene import Scene
 
 Line = tuple[int, str, str]  # time, kind, text
-EXIT_EVENTS = frozenset({"unexpected-exit", "exit-by-others", "exit-apart"})
-UNLISTED_EVENTS = frozenset({"cluster", "network", "progress"})  # what they say did not happen to the system
+UNLISTED_EVENTS = (ClusterDescribed, NetworkOpened, SweepProgress)  # what they say did not happen to the system
 
 
 def list_run_entries(scene: Scene, node_count: int) -> list[Entry]:
     """Return the entries, with the user's names for the nodes. Those of one moment are in order."""
-    lines = [line for event in scene.events for line in _describe_event(event)]
+    lines = [line for text in list_event_texts(scene.events) for line in _describe_event(text)]
     lines += _describe_episodes(scene, node_count)
     lines += _describe_faults(scene, node_count)
     lines += _describe_primaries(scene)
     return [make_own_entry(time, kind, label_nodes(text, scene.results.names)) for time, kind, text in lines]
 
 
-def _describe_event(event: Mapping[str, Any]) -> Iterator[Line]:
-    time, kind = event["time"], event["event"]
-    if kind == "phase":
-        yield time, "phase", event["phase"]
-    elif kind == "rejoined":
-        yield time, "rejoin", f"{event.get('node')} is ready after fault #{event.get('of')}"
-    elif kind == "interrupted":
-        yield time, "event", "the run was interrupted"
-    elif kind == "stalled" and isinstance(event.get("since"), int):
-        yield time, "note", f"Splitbrain was stalled since {event['since'] / 1e9:.3f} s: the nodes' lines of that time may be shown late"
-    elif kind == "step":
-        yield time, "event", f"step {event.get('number')}, {event.get('action')}: {event.get('says') or 'done'}"
-    elif kind in EXIT_EVENTS:
-        message, _, _ = split_quoted_output(str(event.get("says")))  # the node's last lines are just above
-        yield time, "exit", message.removesuffix("; ")
-    elif event.get("says") and kind not in UNLISTED_EVENTS:
-        subject = f"{kind}, {event['node']}" if event.get("node") else kind
-        yield time, "event", f"{subject}: {event['says']}"
+def _describe_event(text: EventText) -> Iterator[Line]:
+    event, time = text.event, text.event.time
+    match event:
+        case PhaseBegan():
+            yield time, "phase", event.phase
+        case Rejoined():
+            yield time, "rejoin", f"{event.node} is ready after fault #{event.of}"
+        case Interrupted():
+            yield time, "event", "the run was interrupted"
+        case Stalled():
+            yield time, "note", f"Splitbrain was stalled since {event.since / 1e9:.3f} s: the nodes' lines of that time may be shown late"
+        case StepPlayed():
+            yield time, "event", f"step {event.number}, {event.action}: {event.says or 'done'}"
+        case UnexpectedExit() | ExitByOthers() | ExitApart():
+            message, _, _ = split_quoted_output(event.says)  # the node's last lines are just above
+            yield time, "exit", message.removesuffix("; ")
+        case _ if text.says and not isinstance(event, UNLISTED_EVENTS):
+            subject = f"{event.tag}, {text.node}" if text.node else event.tag
+            yield time, "event", f"{subject}: {text.says}"
 
 
 def _describe_episodes(scene: Scene, node_count: int) -> Iterator[Line]:

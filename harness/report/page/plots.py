@@ -7,7 +7,7 @@ timestamps is plotted by position. Text and lines are drawn in GREY, which page.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -32,6 +32,8 @@ from splitbrain.harness.check.interface.inside import get_period
 from splitbrain.harness.check.timeline.intervals import FaultInterval, format_fault_phrase, list_fault_labels
 from splitbrain.harness.check.timeline.primary_polls import Term
 from splitbrain.harness.check.timeline.timeline import Timeline
+from splitbrain.harness.core.events.cluster import KubernetesReacted
+from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.util.formatting import escape_line, shorten
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdict import Anomaly
@@ -74,7 +76,6 @@ MAX_FAULT_BANDS = 200  # faults that are shown as bands behind the lines
 FONT = "Segoe UI, Roboto, Helvetica Neue, Liberation Sans, sans-serif"
 BAR_TEXT_STYLE = {"text_font_size": "11px", "text_font": {"value": FONT}, "text_color": "#1c2430"}  # on bars
 FORMAT_TICK_JS = 'return (tick - origin).toLocaleString("en", {maximumFractionDigits: 6}) + unit'
-Event = Mapping[str, Any]
 
 
 class LaneBar(NamedTuple):
@@ -191,7 +192,7 @@ def _plot_faults(
     faults: Sequence[FaultInterval], run: RunData, anomalies: Sequence[Anomaly], calls: Calls, time_axis: Range1d
 ) -> Iterator[Any]:
     """Plot one lane each for the run's phases, every kind of fault, and the anomalies."""
-    phases = [event for event in run.events if event["event"] == "phase"] if calls.timed else []
+    phases = run.log.select(PhaseBegan) if calls.timed else []
     located = [anomaly for anomaly in anomalies if anomaly.ops or get_period(anomaly)]
     kinds = list(dict.fromkeys(fault.kind for fault in faults))
     lanes = ["phase"] if phases else []
@@ -213,7 +214,7 @@ def _plot_faults(
     yield plot
 
 
-def _title_faults(phases: Sequence[Event], faults: Sequence[FaultInterval], located: Sequence[Anomaly], results: Results) -> str:
+def _title_faults(phases: Sequence[PhaseBegan], faults: Sequence[FaultInterval], located: Sequence[Anomaly], results: Results) -> str:
     if phases:
         title = "Phases, faults and findings"
     elif faults:
@@ -227,14 +228,14 @@ def _title_faults(phases: Sequence[Event], faults: Sequence[FaultInterval], loca
     return title
 
 
-def _list_phase_bars(phases: Sequence[Event], calls: Calls, time_axis: Range1d) -> list[LaneBar]:
+def _list_phase_bars(phases: Sequence[PhaseBegan], calls: Calls, time_axis: Range1d) -> list[LaneBar]:
     """Return a bar in the first lane for each phase that overlaps the operations."""
-    starts = [event["time"] / 1e9 for event in phases]
+    starts = [event.time / 1e9 for event in phases]
     ends = [*starts[1:], calls.stop]  # a run that was killed has no last phase
     bars = []
     for number, (event, start, end) in enumerate(zip(phases, starts, ends, strict=False)):
         if end > calls.start and start < calls.stop:
-            bars.append(LaneBar(0, max(start, time_axis.start), min(end, time_axis.end), PHASE_COLOURS[number % 2], str(event["phase"])))
+            bars.append(LaneBar(0, max(start, time_axis.start), min(end, time_axis.end), PHASE_COLOURS[number % 2], event.phase))
     return bars
 
 
@@ -290,14 +291,14 @@ def _label_fault_bars(plot: Any, faults: Sequence[FaultInterval], bars: Sequence
 
 def _plot_reactions(run: RunData, time_axis: Range1d) -> Iterator[Any]:
     """Plot what Kubernetes did to the pods, with a lane for each kind of reaction."""
-    if reactions := list_reactions(run.events)[:MAX_UNMERGED_BARS]:
-        kinds = [escape_line(str(event.get("reason", event["event"]))) for event in reactions]
+    if reactions := list_reactions(run.log)[:MAX_UNMERGED_BARS]:
+        kinds = [escape_line(event.reason if isinstance(event, KubernetesReacted) else event.tag) for event in reactions]
         lanes = list(dict.fromkeys(kinds))
         plot = _make_lane_plot("Kubernetes' reactions", time_axis, lanes, 18, name="kubernetes")
         marks = {
-            "x": [event["time"] / 1e9 for event in reactions],
+            "x": [event.time / 1e9 for event in reactions],
             "y": [lanes.index(kind) for kind in kinds],
-            "says": [escape_line(label_nodes(str(event.get("says", "")), run.results.names)) for event in reactions],
+            "says": [escape_line(label_nodes(event.says, run.results.names)) for event in reactions],
         }
         markers = plot.scatter(x="x", y="y", size=9, color=LINE_COLOURS[0], source=ColumnDataSource(marks))
         plot.add_tools(HoverTool(renderers=[markers], tooltips="@says", limit=4))

@@ -61,9 +61,9 @@ def store_page(folder: Path, html: str, results: Results) -> Path:
 
 def render_page_or_verdict(case: Case, results: Results, check_options: Sequence[str] = ()) -> str:
     """Render the page. If that fails, return a page with the verdict as plain text instead."""
-    results = upgrade_results(results, case.context.events, Path(case.path))
+    results = upgrade_results(results, case.context.log, Path(case.path))
     render = partial(render_page, case, results, check_options)
-    return render_or_fall_back(results.path, render, partial(format_verdict, results, True, case.context.events))
+    return render_or_fall_back(results.path, render, partial(format_verdict, results, True, case.context.log))
 
 
 def render_or_fall_back(path: str, render: Callable[[], str], format_text: Callable[[], str]) -> str:
@@ -116,8 +116,10 @@ def render_page(case: Case, results: Results, check_options: Sequence[str] = (),
     with isolate_failure("the table of fault costs", results.path) as failed:
         costs = build_cost_table(results)
     failures += failed
-    events = [label_nodes_in_data(event, results.names) for event in case.context.events]
-    run = RunData(results, events, path if case.context.is_run else None)
+    events = case.context.log
+    if results.names:
+        events = events.rewrite(partial(label_nodes_in_data, names=results.names))
+    run = RunData(results, events.for_users(), path if case.context.is_run else None)
     layout = build_plots(case.timeline, run, sorted(results.anomalies, key=lambda anomaly: anomaly is not lead), failures)
     explain = escape_line(shlex.join(["splitbrain", "explain", str(path), *check_options]))
     commands = list(list_next_steps(path, results)) if case.context.is_run and not check_options else []

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from splitbrain.harness.core.events.replicas import IdenticalReplicasPromised
 from splitbrain.harness.report.panel import Panel, RunData
 
 
@@ -24,7 +25,7 @@ def panel(run: RunData) -> Iterable[Panel]:
         samples = _to_points(convergence.get("course") or ())
         if any(entries for _, entries in samples):
             yield Panel("Differences between replicas", plot={"entries that differ": samples}, unit="entries")
-        is_promised = any(event["event"] == "identical-replicas" for event in run.events)
+        is_promised = run.log.has(IdenticalReplicasPromised)
         yield Panel("Replicas", format_convergence(convergence, is_promised or "replica-divergence" in run.results.counts))
 
 

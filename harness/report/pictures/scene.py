@@ -23,7 +23,7 @@ class Scene:
         self.timeline = timeline
         self.history = timeline.history
         self.results = results
-        self.events = timeline.events
+        self.events = timeline.log
         self.prefix = find_run_prefix(results)
 
     @property

@@ -11,6 +11,9 @@ from splitbrain.checkers.staleness import Staleness
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.cli.commands.pacelc_command import select_levels
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.cluster import Figures
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.private_targets import Quorum
 from splitbrain.harness.experiments.pacelc import pbs, scatter
@@ -196,8 +199,8 @@ def test_prediction_and_measurement_are_bucketed_together():
 
 
 def test_round_trips_are_selected_by_their_age():
-    events = [{"event": "figures", "time": 10_000 * MS, "figures": {"trips": [[9.0, "own", 1.0], [5.0, "peer", 2.0], [1.0, "peer", 3.0]]}}]
-    assert collect_round_trips([*events, {"event": "phase", "time": 0}], Span((), 900 * MS, 9000 * MS)) == ([2.0], [1.0])
+    figures = Figures("n1", {"trips": [[9.0, "own", 1.0], [5.0, "peer", 2.0], [1.0, "peer", 3.0]]}, time=10_000 * MS)
+    assert collect_round_trips(Events([figures, PhaseBegan("end")]), Span((), 900 * MS, 9000 * MS)) == ([2.0], [1.0])
 
 
 def test_labels_cover_neither_each_other_nor_a_point():

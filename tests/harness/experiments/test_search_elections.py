@@ -12,6 +12,9 @@ import tomli_w
 from splitbrain.harness.cli.commands import search_command
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.errors import EXIT_USAGE, UsageError
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.primaries import TermBegan, TermEnded
+from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.hazards import assume_data
 from splitbrain.harness.experiments import shrink_run
 from splitbrain.harness.experiments.batch import ChildResult
@@ -42,7 +45,7 @@ KILL = {"at": "2s", "fault": "kill", "target": ["n2"], "for": "1s"}
 def simulate_elections(format_line=lambda node, text: f"INFO {node} {text}"):
     """Return the logs and events of six elections. Every node also logs a tick, and the deposed primary campaigns in vain."""
     lines = [(tick * 300 * MS, node, f"heartbeat tick {tick}") for tick in range(14, 80) for node in NODES]
-    events = [{"event": "phase", "phase": "fault", "time": 4 * S}]
+    events = [PhaseBegan("fault", time=4 * S)]
     for term in range(6):
         old, winner, voter = (NODES[(term + offset) % 3] for offset in range(3))
         at = (6 + 3 * term) * S
@@ -55,11 +58,11 @@ def simulate_elections(format_line=lambda node, text: f"INFO {node} {text}"):
             (at + 1500 * MS, old, f"gave up its charge at term {term}"),
         ]
         events += [
-            {"event": "term-began", "node": winner, "at": at + 100 * MS, "time": at + 100 * MS},
-            {"event": "term-ended", "node": old, "last_seen": at + 1400 * MS, "at": at + 1600 * MS, "time": at + 1600 * MS},
+            TermBegan(winner, at=at + 100 * MS, time=at + 100 * MS),
+            TermEnded(old, last_seen=at + 1400 * MS, at=at + 1600 * MS, time=at + 1600 * MS),
         ]
     logs = {node: sorted(LogLine(time, node, format_line(node, text)) for time, by, text in lines if by == node) for node in NODES}
-    return logs, events
+    return logs, Events(events)
 
 
 def parse_schedule(generated, tmp_path):
@@ -90,7 +93,7 @@ def test_the_line_of_a_node_that_catches_up_is_learned_from_the_heals():
 
 def test_nothing_is_learned_from_one_election_or_from_text_that_is_not_written_so():
     logs, events = simulate_elections()
-    assert learn_election_lines(logs, events[:3]) == []
+    assert learn_election_lines(logs, Events(list(events)[:3])) == []
     logs, events = simulate_elections(lambda node, text: text.replace(" ", "\t"))
     assert learn_election_lines(logs, events) == []
 

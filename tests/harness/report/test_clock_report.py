@@ -9,6 +9,8 @@ import xml.etree.ElementTree as xml
 import pytest
 
 from splitbrain.harness.clusters.backends.agent import AgentBackend
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.protocols.cluster import NodeLocation
 from splitbrain.harness.report.chart import HEIGHT, WIDTH, choose_ticks, draw_line_chart
 from splitbrain.harness.report.panels.clocks import draw_clock_chart, format_clock_table
@@ -89,15 +91,15 @@ EVENTS = [
 
 
 def test_the_table_has_the_largest_offset_of_each_node_before_during_and_after():
-    head, first, second = (line.split("  ") for line in format_clock_table(EVENTS))
+    head, first, second = (line.split("  ") for line in format_clock_table(Events(EVENTS), {}))
     assert [cell.strip() for cell in head if cell][1:] == ["before", "during", "after"]
     assert [cell.strip() for cell in first if cell] == ["n1", "+0.0 ± 0.1", "+1000.0 ± 0.1", "+0.0 ± 0.2"]
     assert [cell.strip() for cell in second if cell] == ["n2", "+0.1 ± 0.1", "-0.1 ± 0.1", "not read"]
-    assert format_clock_table([make_event(0, "phase", phase="healthy")]) == []
+    assert format_clock_table(Events([PhaseBegan("healthy")]), {}) == []
 
 
 def test_chart_has_one_line_per_node_within_its_frame():
-    drawn = xml.fromstring(draw_clock_chart(EVENTS))
+    drawn = xml.fromstring(draw_clock_chart(Events(EVENTS), {}))
     tag = "{http://www.w3.org/2000/svg}"
     lines = [line.get("points").split() for line in drawn.iter(f"{tag}polyline")]
     assert [len(line) for line in lines] == [5, 3]

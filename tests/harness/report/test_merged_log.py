@@ -191,9 +191,19 @@ def test_no_name_of_a_node_passes_for_another_source(tmp_path):
     assert len({source for _, source, text in lines if text == "hello"}) == 3 and not select(lines, "[fault]")
 
 
-def test_a_damaged_event_leaves_the_nodes_lines_and_a_note(tmp_path):
+def test_a_damaged_event_and_one_of_an_unknown_kind_are_listed(tmp_path):
+    folder = store(build_lossy_set(), tmp_path, n1="00:00:01.000 hello\n")
+    with (folder / "events.jsonl").open("a") as file:
+        file.write('{"time": 0, "event": "awaiting"}\n{"time": 0, "event": "novel", "node": "n1", "says": "it hums"}\n')
+    (entries,) = merging.MergedLog(*check(folder)).iter_blocks()
+    assert {"n1:1", "[finding]"} <= {entry.source for entry in entries}
+    texts = [entry.text for entry in entries]
+    assert "novel, n1: it hums" in texts and any(text.startswith("damaged: ") for text in texts)
+
+
+def test_a_failure_to_list_the_events_leaves_the_nodes_lines_and_a_note(tmp_path, monkeypatch):
     case, results = check(store(build_lossy_set(), tmp_path, n1="00:00:01.000 hello\n"))
-    case.context.events.append({"time": 0, "event": "term-began"})
+    monkeypatch.setattr(merging, "list_run_entries", lambda *_: 1 / 0)
     (entries,) = merging.MergedLog(case, results).iter_blocks()
     assert {"n1:1", "[note]", "[finding]"} <= {entry.source for entry in entries}
 
