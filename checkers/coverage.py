@@ -43,7 +43,6 @@ from splitbrain.harness.core.aliases import format_exclusions, format_name_list
 from splitbrain.harness.core.events.base import Damaged
 from splitbrain.harness.core.events.cluster import Backends, ClusterDescribed, LeftOut, Nodes, NodesApart, UntestedApplication
 from splitbrain.harness.core.events.codec import KINDS
-from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.faults import ConditionsDeclared, EpisodesEnded, IdleLine, Places
 from splitbrain.harness.core.events.load import Via
 from splitbrain.harness.core.events.run import PhaseBegan, RunLost
@@ -129,7 +128,7 @@ class Coverage:
             *_explain_incomplete_run(context),
             *(Reason("not-reached", line.says) for line in missed_points),
             *_explain_untested_faults(unexplained, context, declared),
-            *(Reason("command-not-tested", text) for text in explain_untested_commands(commands, Events(idle_lines).for_users())),
+            *(Reason("command-not-tested", text) for text in explain_untested_commands(commands, idle_lines)),
         ]
         too_few = list(find_missing_ops(history, context, declared, intervals))
         gaps = [*too_few, *_find_gaps(declared, counted, history, context)]

@@ -36,7 +36,7 @@ class Failover:
 
 def _judge_faults(history: History, context: CheckContext) -> Iterator[Verdict]:
     """Yield a verdict for each fault that is not valid."""
-    for missed in list_missed_takeovers(context.get_timeline(history), context.events):
+    for missed in list_missed_takeovers(context.get_timeline(history)):
         if not missed.inquiry.diagnosis.is_intended:
             yield _judge_missed_takeover(missed, context)
 

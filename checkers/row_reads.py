@@ -30,7 +30,7 @@ class RowReads:
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with the stalest read as its anomaly. Its facts are those of `Staleness`; none if nothing was read."""
-        count, misses = find_misses(history, context.events)
+        count, misses = find_misses(history, context.log)
         if not count:
             return Verdict(True)
         longest_s = max((miss.age_s for miss in misses), default=0.0)

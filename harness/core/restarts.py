@@ -33,7 +33,7 @@ class RestartPolicy(msgspec.Struct, frozen=True, omit_defaults=True):
         """Whether Docker starts the container again however, and however often, it ends."""
         return self.name in ("always", "unless-stopped")
 
-    def restarts_after(self, code: int) -> bool:
+    def restarts_after(self, code: int | None) -> bool:
         """Return whether Docker starts the container after this exit. At a boot it applies the same rule to the last exit."""
         if self.name != ON_FAILURE:
             return self.is_permanent

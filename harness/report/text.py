@@ -187,7 +187,7 @@ def upgrade_results(results: Results, events: Events, folder: Path) -> Results:
     with isolate_failure("the summary of the events", results.path):
         if events:
             results.services = read_services(events)
-            add_run_facts(results, events.for_users(), folder)
+            add_run_facts(results, events, folder)
     if not results.incomplete:  # they stored these only among the notes
         results.incomplete = [note for note in results.notes if note.startswith(INCOMPLETE_PREFIX)]
     if ".py" in str(results.tested.get("target")) and (target := read_header_field(folder, "target")):  # they stored the file's name

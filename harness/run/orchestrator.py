@@ -169,7 +169,7 @@ class _Orchestrator:
         except (SetupError, LostError) as error:
             if not self.tries_tracing:
                 raise
-            problem = SetupError(find_refused_sudo(self.folder / "logs", self.events.seen) or error.seen)
+            problem = SetupError(find_refused_sudo(self.folder / "logs", self.events.log) or error.seen)
             raise _TracedStartFailed(label_nodes_in_error(problem, self.view.names).seen) from error
 
     def _print_warning(self, event: Mapping[str, Any]) -> None:
@@ -262,7 +262,7 @@ class _Orchestrator:
         reading = record_risks(self.setup, self.access(serving[0]), self.events.emit)
         await self._run_with_deadline(UP_LIMIT_S, reading, "the settings were not read")
         if self.tries_tracing:
-            check_traced_start(self.folder / "logs", self.events.seen)
+            check_traced_start(self.folder / "logs", self.events.log)
             self.events.emit(TRACED, {})
             self.tries_tracing = False
         plan, workload = self.plan, self.setup.make_workload(load_nodes, self.run_id)

@@ -6,6 +6,7 @@ from random import Random
 import msgspec
 
 from splitbrain.harness.check.jobs.case import build_run_context
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.plan import Plan, write_plan
@@ -98,7 +99,7 @@ class SimulatedRun:
         for fields in (*self.events, *(op.value for op in self.ops if op.f == "heal")):
             if isinstance(fields.get("of"), Op):
                 fields["of"] = fields["of"].index
-        return History(self.ops), build_run_context(False, self.events, NODES, [], "")
+        return History(self.ops), build_run_context(False, Events(self.events), NODES, [], "")
 
     def store(self, folder, **plan):
         """Write the folder of a run of the workload `set`, with final reads."""

@@ -6,6 +6,7 @@ import time
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import extract_phases
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.history.read import read_history
@@ -70,7 +71,7 @@ def run_set_workload(folder, target, store, final_wait=30.0, time_limit=0.1, **p
         return await load.drive(), load.said
 
     events, printed = asyncio.run(drive_run())
-    history, phases = read_history(folder / "history.jsonl"), extract_phases(events)
+    history, phases = read_history(folder / "history.jsonl"), extract_phases(Events.of(events))
     verdict = SetFull().check(history, CheckContext(nodes=["n1", "n2", "n3"], phases=phases, is_run=True))
     final_reads_event = next((event for event in events if event["event"] == "final-reads"), None)
     begun = next(phase.start for phase in phases if phase.name == "final")

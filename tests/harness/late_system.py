@@ -6,6 +6,7 @@ from collections import defaultdict
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import extract_phases
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.core.registry import find
@@ -123,6 +124,6 @@ class Run:
 
     def check(self, checker=""):
         events, spec = self.events.seen, self.workload.judges()[0]
-        phases, expected = extract_phases(events), self.plan.consistency
+        phases, expected = extract_phases(Events.of(events)), self.plan.consistency
         context = CheckContext(nodes=list(self.nodes), phases=phases, is_run=True, events=events, expected=expected)
         return find("checkers", checker or spec.name)(**({} if checker else spec.options)).check(self.history, context)

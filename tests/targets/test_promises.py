@@ -8,6 +8,7 @@ import pytest
 from splitbrain.checkers.models import model_named
 from splitbrain.harness.check.explanations.run_facts import add_run_facts
 from splitbrain.harness.cli.commands.show_command import show_command
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.target import Target, get_limitations
 from splitbrain.harness.core.registry import find, list_registered
@@ -134,5 +135,5 @@ async def test_invalid_verdict_notes_that_requested_stale_reads_are_documented(n
         events, results = [], SimpleNamespace(valid=valid, coverage={"faults": {}}, tested={}, example=None, checkers={})
         setup = set_up(Plan(target=name, workload="register", target_options=options))
         await update_promise(setup, None, lambda kind, fields, events=events: events.append({"event": kind, "time": 0, **fields}))
-        add_run_facts(results, events, tmp_path)
+        add_run_facts(results, Events.of(events), tmp_path)
         assert any(f"-o reads={cls.options['reads'].default} prevents" in text for text in results.warnings) == warned

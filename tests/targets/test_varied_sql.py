@@ -12,6 +12,7 @@ from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.core.errors import Definite, UsageError
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.subject import SqlCatalog
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly
@@ -147,7 +148,7 @@ def annotate(first, second):
         ops.append(Op(2 + process, 0, process, "ok", "txn", [], ext=ext))
     anomaly = Anomaly("G2-item", "why", [0, 2, 1], key="k", witness={"txns": [{"name": "T1", "ops": [0, 2]}]})
     history, results = History(ops), Results(1, "run", False, anomalies=[anomaly])
-    annotate_statements(history, [event], results)
+    annotate_statements(history, Events([event]), results)
     assert results.tested["variants"] == list(variants)
     return anomaly, history
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 import msgspec
 
-from splitbrain.harness.core.behind import find_behind_event
+from splitbrain.harness.check.timeline.phases import find_final_start
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.load import Behind
+from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.verdict import Reason
@@ -20,22 +22,21 @@ DATABASE_HINT = "the database accepted no writes either, so look for the cause i
 PGBOUNCER_HINT = "after a failed connection, PgBouncer waits for server_login_retry, by default 15 s"
 MIN_EXTRA_S = 3.0  # a smaller difference may be that of the measurement
 MIN_REMARKED_S = 5.0
-Events = Sequence[Mapping[str, Any]]
 
 
 def explain_application(history: History, events: Events, results: Results) -> None:
     """Rewrite the reasons about recovery and outages. The table of fault costs must be complete. The verdict stays the same."""
-    behind = find_behind_event(events)
+    behind = events.first(Behind)
     if not behind:
         return
-    results.tested["database"] = behind["database"]
+    results.tested["database"] = behind.database
     results.tested.get("options", {}).pop("database", None)
-    unrecovered = [event for event in events if event["event"] == NOT_RECOVERED and event["node"] in behind["nodes"]]
+    unrecovered = [event for event in events.select(NotRecovered) if event.node in behind.nodes]
     reasons = results.list_reasons()
     if unrecovered and NOT_RECOVERED in results.broken:  # on an overloaded machine, the checker does not count it
         reasons = [_explain_no_recovery(behind, unrecovered, results.availability), *_list_database_nodes(behind, results), *reasons]
-    elif unrecovered and all("doubt" in event for event in unrecovered):  # the pool is not the likely cause
-        reasons = [msgspec.structs.replace(each, hint=unrecovered[0]["hint"]) if each.code == TOO_LONG else each for each in reasons]
+    elif unrecovered and all(event.doubt for event in unrecovered):  # the pool is not the likely cause
+        reasons = [msgspec.structs.replace(each, hint=unrecovered[0].hint) if each.code == TOO_LONG else each for each in reasons]
     else:
         reasons = [_add_database(reason, results.availability) for reason in reasons]
     if unrecovered and not _has_final_read(history, events):
@@ -45,7 +46,7 @@ def explain_application(history: History, events: Events, results: Results) -> N
         results.warnings.append(remark)
 
 
-def _describe_gap(behind: Mapping[str, Any], rows: Sequence[FaultCost]) -> str:
+def _describe_gap(behind: Behind, rows: Sequence[FaultCost]) -> str:
     """Describe the outage that outlasted the database's the most, or return "" if the application always followed soon."""
     gaps = []
     for row in rows:
@@ -55,8 +56,8 @@ def _describe_gap(behind: Mapping[str, Any], rows: Sequence[FaultCost]) -> str:
     gap_s, occasion = max(gaps, default=(0.0, ""))
     if gap_s < MIN_REMARKED_S or not occasion:
         return ""
-    hint = PGBOUNCER_HINT if "pgbouncer" in behind.get("proxies", ()) else "check the timeouts and retry pauses of its pool and any proxy"
-    return f"{behind['application']} was down {gap_s:.1f} s longer than the database when {occasion}: {hint}"
+    hint = PGBOUNCER_HINT if "pgbouncer" in behind.proxies else "check the timeouts and retry pauses of its pool and any proxy"
+    return f"{behind.application} was down {gap_s:.1f} s longer than the database when {occasion}: {hint}"
 
 
 def _add_unread(reason: Reason) -> Reason:
@@ -65,21 +66,21 @@ def _add_unread(reason: Reason) -> Reason:
     return reason.with_detail(f"{reason.detail}; no final read succeeded, so lost or doubled writes are unknown")
 
 
-def _explain_no_recovery(behind: Mapping[str, Any], unrecovered: Events, rows: Sequence[FaultCost]) -> Reason:
-    subject = behind["application"]
-    if len(unrecovered) < len(behind["nodes"]):
-        subject = ", ".join(event["node"] for event in unrecovered)
+def _explain_no_recovery(behind: Behind, unrecovered: Sequence[NotRecovered], rows: Sequence[FaultCost]) -> Reason:
+    subject = behind.application
+    if len(unrecovered) < len(behind.nodes):
+        subject = ", ".join(event.node for event in unrecovered)
     row = _find_breaking_fault(rows)
     headline = f"{subject} did not recover after {row.occasion}{_describe_database(row)}" if row else f"{subject} did not recover"
-    detail = f"after a wait of {unrecovered[0]['waited_s']:.0f} s without faults, {unrecovered[0]['says']}"
+    detail = f"after a wait of {unrecovered[0].waited_s:.0f} s without faults, {unrecovered[0].says}"
     limits = "--max-outage and -o ready_timeout" if any(each.max_outage_s for each in rows) else "-o ready_timeout"
     return Reason(NOT_RECOVERED, headline, detail, f"{POOL_HINT}; if it only needs more time, raise {limits}")
 
 
-def _list_database_nodes(behind: Mapping[str, Any], results: Results) -> list[Reason]:
+def _list_database_nodes(behind: Behind, results: Results) -> list[Reason]:
     """Return a reason for each node of the database that stayed down, which the application's headline would otherwise hide."""
     nodes = [anomaly.witness.get("node") for anomaly in results.anomalies if anomaly.type == NOT_RECOVERED]
-    return [Reason(NOT_RECOVERED, f"{node} did not recover either") for node in nodes if node and node not in behind["nodes"]]
+    return [Reason(NOT_RECOVERED, f"{node} did not recover either") for node in nodes if node and node not in behind.nodes]
 
 
 def _find_breaking_fault(rows: Sequence[FaultCost]) -> FaultCost | None:
@@ -124,6 +125,6 @@ def _measure_longest_outage(row: FaultCost) -> float:
 
 
 def _has_final_read(history: History, events: Events) -> bool:
-    final = next((event["time"] for event in events if event["event"] == "phase" and event["phase"] == "final"), None)
+    final = find_final_start(events)
     outline = history.outline
     return final is not None and bool((outline.of_clients(OK) & (outline.time >= final)).any())

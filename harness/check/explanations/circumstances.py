@@ -37,6 +37,7 @@ from splitbrain.harness.check.timeline.intervals import (
 )
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.check.timeline.windows import Suspect, select_candidates
+from splitbrain.harness.core.events.cluster import Nodes
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Episode, Example, Happened, Loss, Occasion, Shrank, Wrote
 from splitbrain.harness.history.history import History
@@ -78,10 +79,10 @@ class Span(NamedTuple):
 
 def annotate_causes(timeline: Timeline, nodes: Sequence[str], results: Results, logs: Path | None = None) -> None:
     """Fill in `faults`, `all_down` and `wrote` of anomalies, the circumstances of losses, and the results' `example`."""
-    history, events = timeline.history, timeline.events
+    history, events = timeline.history, timeline.log
     lines = ServiceLines(logs, events).between if logs is not None else lambda begin, end: ()
     misses = FirstMisses(history, results.expected in STRICT_MODELS)
-    is_single_node = any(event["event"] == "nodes" and len(event.get("nodes", ())) == 1 for event in events)
+    is_single_node = any(len(event.nodes) == 1 for event in events.select(Nodes))
     names = {fault.invoked: _format_fault(fault, timeline, is_single_node) for fault in timeline.faults}
     run = RunRecord(timeline, lines, results.convergence.get("held") or {}, misses, names)
     for loss in (loss for at_end in results.at_end for loss in at_end.lost):

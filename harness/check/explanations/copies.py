@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.compose_option import join_compose_files, may_set_variable
 from splitbrain.harness.core.durations import name_limit_option
-from splitbrain.harness.core.protocols.applying import read_applied_change
-from splitbrain.harness.core.util.node_labels import find_nodes_event
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.node_names import get_nodes
+from splitbrain.harness.core.events.projects import ChangeApplied, ComposeFiles, CopyAttached
+from splitbrain.harness.core.events.subject import Subject
 from splitbrain.harness.store.results import Results
 
 if TYPE_CHECKING:
@@ -20,29 +21,28 @@ if TYPE_CHECKING:
 UNKNOWN_FILE = "COMPOSE_FILE.yaml"
 
 
-def add_copy_facts(results: Results, plan: Plan, events: Sequence[Mapping[str, Any]]) -> None:
+def add_copy_facts(results: Results, plan: Plan, events: Events) -> None:
     """Set `tested.copy_of`, `tested.added_volumes` and `tested.env_files`, or `tested.copy_command`."""
     has_withheld = any(facts.get("withheld") for facts in (results.coverage.get("faults") or {}).values())
-    for event in events:
-        if event["event"] == "copy":
-            results.tested["copy_of"] = [os.path.basename(file) for file in plan.after_change().compose_files]
-            if added := {service: sorted(points) for service, points in event.get("added_volumes", {}).items() if points}:
-                results.tested["added_volumes"] = added
-            if plan.env_file:
-                results.tested["env_files"] = [os.path.basename(file) for file in dict.fromkeys(plan.env_file)]
-        elif event["event"] == "compose-files" and has_withheld:
-            results.tested["copy_command"] = _format_copy_command(plan, event)
+    if copy := events.first(CopyAttached):
+        results.tested["copy_of"] = [os.path.basename(file) for file in plan.after_change().compose_files]
+        if added := {service: sorted(points) for service, points in copy.added_volumes.items() if points}:
+            results.tested["added_volumes"] = added
+        if plan.env_file:
+            results.tested["env_files"] = [os.path.basename(file) for file in dict.fromkeys(plan.env_file)]
+    if has_withheld and (origin := events.last(ComposeFiles)):
+        results.tested["copy_command"] = _format_copy_command(plan, origin)
 
 
-def describe_data_without_volume(events: Sequence[Mapping[str, Any]]) -> list[str]:
+def describe_data_without_volume(events: Events) -> list[str]:
     """Return one warning for all tested services whose data is in a volume only in the copy, if there are any."""
-    if read_applied_change(events) is not None:  # the volumes are those before the change
+    copy = events.first(CopyAttached)
+    if copy is None or events.has(ChangeApplied):  # the volumes are those before the change
         return []
-    added: dict[str, Any] = next((event.get("added_volumes", {}) for event in events if event["event"] == "copy"), {})
-    tested = set((find_nodes_event(events).get("roles") or {}).values())
-    for event in events:  # a volume is added wherever an image suggests data, but the survey knows who has some
-        if event["event"] == "subject":
-            tested &= set(event.get("with_data", tested))
+    added, tested = copy.added_volumes, set(get_nodes(events).roles.values())
+    for subject in events.select(Subject):  # a volume is added wherever an image suggests data, but the survey knows who has some
+        if subject.with_data is not None:
+            tested &= set(subject.with_data)
     services = sorted(service for service, points in added.items() if points and service in tested)
     if not services:
         return []
@@ -57,9 +57,9 @@ def describe_added_volumes(results: Results) -> list[str]:
     return [f"the copy has more volumes than the project, so that disk faults reach the data: {mounts}"] if mounts else []
 
 
-def _format_copy_command(plan: Plan, origin: Mapping[str, Any]) -> str:
+def _format_copy_command(plan: Plan, origin: ComposeFiles) -> str:
     """Return the command that tests a copy in the same way, with the faults that this run had to leave out."""
-    files, env_files, folder = origin["files"] or [UNKNOWN_FILE], origin.get("env_files", []), origin.get("project_directory", "")
+    files, env_files, folder = origin.files or [UNKNOWN_FILE], origin.env_files, origin.project_directory
     is_whole = not any(may_set_variable("COMPOSE_FILE", folder or each, env_files) for each in (os.curdir, os.path.dirname(files[0])))
     words = ["splitbrain", "run", _shorten(plan.target), "--compose", join_compose_files(files, is_whole)]
     options = {"--env-file": ",".join(env_files), "--project-directory": folder}

@@ -6,20 +6,33 @@ the events alone. Nothing here changes a verdict.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable
 from pathlib import Path
-from typing import Any
+from typing import Protocol
 
 from splitbrain.harness.check.explanations.copies import describe_data_without_volume
-from splitbrain.harness.check.explanations.run_failures import CRASHED, HOOK_FAILED
 from splitbrain.harness.check.interface.inside import collect_inside_facts
-from splitbrain.harness.check.timeline.failovers import GROUP_FAILOVER_EVENT
 from splitbrain.harness.check.timeline.primary_polls import Polls
+from splitbrain.harness.core.events.cluster import Figures, LeftBehind, LeftBroken, NotRemoved
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.exits import DataDiscarded, ExitByOthers, UnexpectedExit
+from splitbrain.harness.core.events.faults import FaultInterrupted
+from splitbrain.harness.core.events.primaries import GroupFailover
+from splitbrain.harness.core.events.projects import CopyAttached
+from splitbrain.harness.core.events.recovery import Retired
+from splitbrain.harness.core.events.run import Capped, EngineStalled, HookFailed, Interrupted, PhaseBegan, RunCrashed, RunLost, Untested
+from splitbrain.harness.core.events.subject import SettingsOverridden, Waived
 from splitbrain.harness.core.overload import describe_overload
 from splitbrain.harness.store.results import Results
 
-Events = Sequence[Mapping[str, Any]]
 ERROR_FILE, MAX_ERROR_BYTES = "error.txt", 400  # holds the error that ended a run; how much of it is quoted
+
+
+class _Message(Protocol):
+    """An event with a sentence for the user."""
+
+    @property
+    def says(self) -> str: ...
 
 
 def add_run_facts(results: Results, events: Events, folder: Path, polls: Polls | None = None) -> None:
@@ -30,34 +43,34 @@ def add_run_facts(results: Results, events: Events, folder: Path, polls: Polls |
     polls = polls or Polls(events)
     results.cut_short = describe_early_end(events, folder)
     results.several_primaries = polls.list_overlaps()
-    results.left_behind = _collect_messages(events, "left-behind") or _collect_messages(events, "not-removed")
-    results.broken_containers = {event["container"]: event["problem"] for event in events if event["event"] == "left-broken"}
-    failures = _collect_messages([event for event in events if not event.get("cut_short")], CRASHED, HOOK_FAILED)
-    figures = [event for event in events if event["event"] == "figures" and event["figures"].get("warning")]
-    results.warnings = [*failures, *(f"{event['node']} {event['figures']['warning']}" for event in figures)]
-    results.warnings += _collect_messages(events, "capped", "retired", "data-discarded", "fault-interrupted", "untested")
+    results.left_behind = _collect_messages(events.select(LeftBehind)) or _collect_messages(events.select(NotRemoved))
+    results.broken_containers = {event.container: event.problem for event in events.select(LeftBroken)}
+    failures = _collect_messages(event for event in events.select(RunCrashed, HookFailed) if not event.cut_short)
+    figures = [event for event in events.select(Figures) if event.figures.get("warning")]
+    results.warnings = [*failures, *(f"{event.node} {event.figures['warning']}" for event in figures)]
+    results.warnings += _collect_messages(events.select(Capped, Retired, DataDiscarded, FaultInterrupted, Untested))
     results.warnings += _describe_engine_stalls(events)
-    results.warnings += [note for event in events if event["event"] == "copy" for note in event["notes"]]
+    results.warnings += [note for event in events.select(CopyAttached) for note in event.notes]
     results.warnings += describe_data_without_volume(events)
     results.warnings += describe_overload(events)
     results.warnings += results.tested.get("doubts", [])
     results.warnings += collect_inside_facts(results, "warnings")
     if results.valid is False:  # the user chose options for which the manual documents weaker reads
         is_undisturbed = _is_undisturbed(results, events, polls)  # then a warning about durability would excuse another defect
-        results.warnings += _collect_messages([each for each in events if not (each.get("loses_writes") and is_undisturbed)], "waived")
-        for event in (event for event in figures if event["figures"].get("explains")):
-            results.tested["defect"] = {"says": f"{event['node']} {event['figures']['warning']}", "hint": event["figures"]["explains"]}
+        results.warnings += _collect_messages(event for event in events.select(Waived) if not (event.loses_writes and is_undisturbed))
+        for event in (event for event in figures if event.figures.get("explains")):
+            results.tested["defect"] = {"says": f"{event.node} {event.figures['warning']}", "hint": event.figures["explains"]}
             results.warnings.remove(results.tested["defect"]["says"])
 
 
 def _describe_engine_stalls(events: Events) -> list[str]:
     """Return one warning for all the commands that the Docker Engine kept waiting, if there were any."""
-    stalls = [event for event in events if event["event"] == "engine-stalled"]
+    stalls = events.select(EngineStalled)
     if not stalls:
         return []
-    first_s = min(stall["time"] / 1e9 - stall["lasted_s"] for stall in stalls)
-    last_s = max(stall["time"] / 1e9 for stall in stalls)
-    longest_s = max(stall["lasted_s"] for stall in stalls)
+    first_s = min(stall.time / 1e9 - stall.lasted_s for stall in stalls)
+    last_s = max(stall.time / 1e9 for stall in stalls)
+    longest_s = max(stall.lasted_s for stall in stalls)
     observed = f"the Docker Engine kept commands waiting for up to {longest_s:.1f} s, between {first_s:.1f} s and {last_s:.1f} s"
     return [f"{observed}: these waits do not count as an outage, and faults may have lasted longer than planned"]
 
@@ -68,25 +81,26 @@ def _is_undisturbed(results: Results, events: Events, polls: Polls) -> bool:
         return False
     if results.example is not None and results.example.before < results.example.of:  # a script's faults are not in the coverage
         return False
-    # Only attached systems have `overrides`. Like servers reached by URL, they may have restarted unseen.
-    kinds = ("unexpected-exit", "exit-by-others", "overrides", GROUP_FAILOVER_EVENT)
-    return not any(event["event"] in kinds for event in events) and not any(poll.before for poll in polls.seen)
+    # Only attached systems have their settings overridden. Like servers reached by URL, they may have restarted unseen.
+    has_disturbance = events.has(UnexpectedExit, ExitByOthers, SettingsOverridden, GroupFailover)
+    return not has_disturbance and not any(poll.before for poll in polls.seen)
 
 
-def _collect_messages(events: Events, *kinds: str) -> list[str]:
-    return list(dict.fromkeys(" ".join(str(event.get("says", "")).split()) for event in events if event["event"] in kinds))
+def _collect_messages(events: Iterable[_Message]) -> list[str]:
+    return list(dict.fromkeys(" ".join(event.says.split()) for event in events))
 
 
 def describe_early_end(events: Events, folder: Path) -> str:
     """Return why and when the run ended early, or "" if it ran to its end."""
-    phases = [event["phase"] for event in events if event["event"] == "phase"]
+    phases = [event.phase for event in events.select(PhaseBegan)]
     reasons = []
-    for event in events:
-        when = f"at {event['time'] / 1e9:.1f} s"
-        if event["event"] == "interrupted":
-            reasons.append(f"interrupted {when}")
-        elif event["event"] == "lost" or (event["event"] == CRASHED and event.get("cut_short")):
-            reasons.append(f"{when}: {event.get('says')}")
+    for event in events.select(Interrupted, RunLost, RunCrashed):
+        when = f"at {event.time / 1e9:.1f} s"
+        match event:
+            case Interrupted():
+                reasons.append(f"interrupted {when}")
+            case RunLost() | RunCrashed(cut_short=True):
+                reasons.append(f"{when}: {event.says}")
     if phases and "final" not in phases:
         last_phase = next((phase for phase in reversed(phases) if phase not in ("down", "end")), phases[-1])
         why = "" if reasons else _read_error(folder)

@@ -5,16 +5,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
-
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.run import HookFailed, RunCrashed
 from splitbrain.harness.store.results import Results
 
 CRASHED, HOOK_FAILED = "crashed", "hook-failed"
 
 
-def note_failures(results: Results, events: Sequence[Mapping[str, Any]]) -> None:
+def note_failures(results: Results, events: Events) -> None:
     """Add the failures as notes, except one that is the reason of an unknown verdict (`rules/cut_short.py`)."""
-    for event in events:
-        if event["event"] in (CRASHED, HOOK_FAILED) and (results.valid is False or not event.get("cut_short")):
-            results.notes.append(str(event.get("says", "")))
+    results.notes += [event.says for event in events.select(RunCrashed, HookFailed) if results.valid is False or not event.cut_short]

@@ -6,12 +6,11 @@ Only the tables and variants that these statements use are kept. This changes no
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
-import msgspec
-
-from splitbrain.harness.core.events.subject import SqlCatalog
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.subject import SqlCatalog, SqlPrepared
 from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.protocols.varied_sql import SQL
 from splitbrain.harness.core.verdict import Anomaly, Sql, Statement
@@ -23,12 +22,12 @@ MAX_LINES_TO_COMPLETION = 2_000
 PARAMETER = re.compile(r"\$([1-9])")
 
 
-def annotate_statements(history: History, events: Sequence[Mapping[str, Any]], results: Results) -> None:
+def annotate_statements(history: History, events: Events, results: Results) -> None:
     """Set `sql` on the anomalies, and list the run's variants in `tested`. Do nothing if the run's SQL was fixed."""
-    event = next((event for event in events if event["event"] == SQL), None)
+    event = events.first(SqlPrepared)
     if event is None:
         return
-    catalog = msgspec.convert(event, SqlCatalog)
+    catalog = event.catalog
     results.tested["variants"] = catalog.variants
     results.tested.get("options", {}).pop(SQL, None)
     for anomaly in results.anomalies:

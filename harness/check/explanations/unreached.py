@@ -4,35 +4,36 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval
-from splitbrain.harness.check.timeline.primary_polls import GROUPS_EVENT
 from splitbrain.harness.check.timeline.stalls import get_stalls
 from splitbrain.harness.check.timeline.timeline import Timeline
-from splitbrain.harness.core.not_leader import LEADER_READS_EVENT
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.faults import Places, ReachDeclared
+from splitbrain.harness.core.events.load import LeaderReads
+from splitbrain.harness.core.events.primaries import GroupsFound
+from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.protocols.fault_backend import NO_STALLS
 from splitbrain.harness.core.protocols.points import PLACES
-from splitbrain.harness.core.reach import REACH_EVENT, SUBJECTS, Reach, Unreached
+from splitbrain.harness.core.reach import SUBJECTS, Reach, Unreached
 from splitbrain.harness.store.logs import RunLogs, ServiceLines
 from splitbrain.harness.store.results import Results
 
-Events = Sequence[Mapping[str, Any]]
 DELETING_OPS = ("remove", "delete")
 STALLED_FAULTS = {"held-syncs": "power", "stalled-thread": "kill"}
 
 
 def list_unreached(results: Results, timeline: Timeline, logs: Path) -> list[Unreached]:
     """Return what the run missed. The list is empty for a run without faults, whose verdict already asks for some."""
-    events = timeline.events
+    events = timeline.log
     faults = results.coverage.get("faults") or {}
     exercised = {kind for kind, facts in faults.items() if facts["exercised"]}
-    recorded = next((event for event in events if event["event"] == REACH_EVENT), None)
+    recorded = events.first(ReachDeclared)
     if results.valid is not True or not exercised or recorded is None:
         return []
-    reach = msgspec.convert(recorded, Reach)
+    reach = msgspec.structs.replace(recorded.reach, steps=dict(recorded.reach.steps))  # a copy, since its steps are edited
     _account_for_stalls(reach, timeline.faults)
     missed = reach.steps.keys() - exercised - _find_logged(reach.logs, events, logs) - _find_satisfied(results, timeline)
     if "snapshot-taken" in missed:  # that step comes first, and may well reach both
@@ -55,22 +56,22 @@ def _account_for_stalls(reach: Reach, intervals: Sequence[FaultInterval]) -> Non
 
 def _find_satisfied(results: Results, timeline: Timeline) -> set[str]:
     """Return the subjects that the load has reached, or that do not apply to the system as the run has seen it."""
-    events = timeline.events
+    events = timeline.log
     by_f = (results.checkers.get("stats", {}).get("facts") or {}).get("by_f") or {}
     is_missed = {
-        PLACES: not any(event["event"] == PLACES and (event["tried"] or not event["seen"]) for event in events),
+        PLACES: not any(event.tried or not event.seen for event in events.select(Places)),
         "deletes": not any(by_f.get(f, {}).get("ok") for f in DELETING_OPS),
         "group": timeline.may_hide_failovers,
-        "other-groups": any(event["event"] == GROUPS_EVENT and event["count"] > 1 for event in events),
-        "followers": any(event["event"] == LEADER_READS_EVENT for event in events),
+        "other-groups": any(event.count > 1 for event in events.select(GroupsFound)),
+        "followers": events.has(LeaderReads),
     }
     return {code for code in is_missed if not is_missed[code]}
 
 
 def _find_logged(texts: Mapping[str, Sequence[str]], events: Events, logs: Path) -> set[str]:
     """Return the subjects of which a node has logged a text. The start and the shutdown do not count: no checked data depends on them."""
-    phases: dict[str, int] = {event["phase"]: event["time"] for event in events if event["event"] == "phase"}
-    begin, end = phases.get("fault", 0), phases.get("final", int(events[-1]["time"]))
+    phases = {event.phase: event.time for event in events.select(PhaseBegan)}
+    begin, end = phases.get("fault", 0), phases.get("final", events.end)
     lines = ServiceLines(logs, events)
     found: set[str] = set()
     for node in RunLogs(logs):

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.protocols.status import RULES_EVENT
+from splitbrain.harness.core.events.status import StatusRules
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import History
@@ -28,7 +28,7 @@ def read_inside(folder: Path, context: CheckContext) -> set[str]:
     """Add a run's samples and assertions to the context. Return which of STATUS_RUN and ASSERTIONS_RUN the run is."""
     context.statuses, context.assertions = read_statuses(folder), read_assertions(folder)
     kinds = set()
-    if any(event["event"] == RULES_EVENT for event in context.events):
+    if context.log.has(StatusRules):
         kinds.add(STATUS_RUN)
     if context.assertions.records or context.assertions.damaged:
         kinds.add(ASSERTIONS_RUN)

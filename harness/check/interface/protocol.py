@@ -12,6 +12,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
 
+from splitbrain.harness.check.timeline.node_changes import list_remaining_servers
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.behind import list_application_nodes
 from splitbrain.harness.core.events.collection import Events
@@ -157,17 +158,14 @@ class CheckContext(msgspec.Struct, dict=True):
     def get_timeline(self, history: History) -> Timeline:
         """Return the run's faults, primaries and node states. It is built once, and again only for other ops or events."""
         timeline: Timeline | None = vars(self).get("_timeline")
-        if timeline is None or not timeline.is_built_from(history, self.events):
-            timeline = vars(self)["_timeline"] = Timeline(history, self.events, self.nodes)
+        if timeline is None or not timeline.is_built_from(history, self.log):
+            timeline = vars(self)["_timeline"] = Timeline(history, self.log, self.nodes)
         return timeline
 
     @property
     def servers(self) -> list[str]:
         """The nodes that hold the data: those that clients talk to, unless these are an application with a database behind it."""
-        if not list_application_nodes(self.events):
-            return self.nodes
-        latest = next(event for event in reversed(self.events) if event["event"] == "nodes")
-        return [node for node in latest["serving"] if node not in latest.get("gone", ())]
+        return list_remaining_servers(self.log) if list_application_nodes(self.log) else self.nodes
 
     @property
     def unfinished(self) -> bool:

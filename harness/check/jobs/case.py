@@ -12,7 +12,6 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, NamedTuple, NoReturn
 
-from splitbrain.harness.check.final_reads.final_wait import FINAL_CUT_EVENT
 from splitbrain.harness.check.interface.inside import read_inside
 from splitbrain.harness.check.interface.protocol import CheckContext, Model, Phase, known_models
 from splitbrain.harness.check.timeline.node_changes import list_remaining_servers
@@ -21,12 +20,18 @@ from splitbrain.harness.core import defaults
 from splitbrain.harness.core.behind import list_application_nodes
 from splitbrain.harness.core.durations import LIMITS, name_limit_option, parse_limit
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.cluster import Nodes
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.faults import FaultsRequested
+from splitbrain.harness.core.events.recovery import FinalReadsCut
+from splitbrain.harness.core.events.run import PhaseBegan
+from splitbrain.harness.core.events.subject import Overwrites, Promised
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.target import node_names
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.registry import ALLOW_CODE, collect_declarations, describe_code, find, is_registered, split_file
 from splitbrain.harness.history.history import History
-from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.events import load_events
 from splitbrain.harness.store.logs import RunLogs, ServiceLines
 
 ALL_MODELS_HINT = "`splitbrain list models` lists the models; for your own, use --as FILE.py:Class"
@@ -283,9 +288,10 @@ def _read_run_case(folder: Path, request: CheckRequest) -> Case:
 
     plan = read_plan(folder / "plan.toml", request.allow_code, of_run=True)
     locate_files(plan, folder)
-    events = read_events(folder / "events.jsonl")
+    events = load_events(folder / "events.jsonl")
     # What the running system promised overrides the plan (see promised.py).
-    plan.promised = next((str(event.get("model", "")) for event in reversed(events) if event["event"] == "promised"), plan.promised)
+    if promised := events.last(Promised):
+        plan.promised = promised.model
     history = _read_run_history(folder)
     nodes = _get_serving_nodes(events) or node_names(min(plan.nodes, MAX_NODES))
     # the prefix of the run's keys; the folder may have been renamed
@@ -318,7 +324,7 @@ def _read_run_case(folder: Path, request: CheckRequest) -> Case:
     run_checkers.sort(key=lambda spec: spec.name == AVAILABILITY)  # it must not delay the start of `coverage`, which takes longer
     run_checkers += list_row_checkers(plan, request.consistency)
     workload_specs = workload.judges()
-    if expected == plan.promised and any(event["event"] == "overwrites" for event in events):  # see `Promise.overwrites`
+    if expected == plan.promised and events.has(Overwrites):  # see `Promise.overwrites`
         workload_specs = [CheckerSpec(spec.name, {"overwrites": True}) if spec.name == "list-append" else spec for spec in workload_specs]
     target_specs = load_target_checkers(folder, plan, [*workload_specs, STATS, *run_checkers], request.allow_code)
     # None means that the target's code was not loaded. Its checkers may be missing, so the run must not pass as valid.
@@ -338,7 +344,7 @@ def _explain_missing_target(target: str) -> str:
 
 def read_recorded_case(folder: Path) -> Case:
     """Load what a run recorded, without checkers: enough to show a stored verdict. Raise SplitbrainError or OSError."""
-    events = read_events(folder / "events.jsonl")
+    events = load_events(folder / "events.jsonl")
     return Case(
         str(folder), _read_run_history(folder), [], build_run_context(False, events, _get_serving_nodes(events), [], ""), complete=False
     )
@@ -353,35 +359,36 @@ def _read_run_history(folder: Path) -> History:
     return read_history(path)
 
 
-def _get_serving_nodes(events: Sequence[dict[str, Any]]) -> list[str]:
+def _get_serving_nodes(events: Events) -> list[str]:
     """Return the nodes that clients talked to at first."""
     if application := list_application_nodes(events):
         return application
-    return next((list(event.get("serving", event["nodes"])) for event in events if event["event"] == "nodes"), [])
+    first = events.first(Nodes)
+    return list(first.serving or first.nodes) if first else []
 
 
 def build_run_context(
-    require_faults: bool, events: Sequence[dict[str, Any]], nodes: Sequence[str], requires: Sequence[Require], expected: str
+    require_faults: bool, events: Events, nodes: Sequence[str], requires: Sequence[Require], expected: str
 ) -> CheckContext:
     """Build the checkers' context from a run's events."""
-    faults: dict[str, dict[str, Any]] = next((event["faults"] for event in events if event["event"] == "faults"), {})
+    requests = [fields["faults"] for _, fields in events.select_with_fields(FaultsRequested)]  # as dicts, for users' checkers
     return CheckContext(
         expected=expected,
         nodes=list(nodes),
         phases=extract_phases(events),
         requires=list(requires),
-        faults=faults,
-        events=list(events),
+        faults=requests[0] if requests else {},
+        events=events.copy().for_users(),
         is_run=True,
         require_faults=require_faults,
     )
 
 
-def extract_phases(events: Sequence[dict[str, Any]]) -> list[Phase]:
+def extract_phases(events: Events) -> list[Phase]:
     """Return a run's phases with their times. The last one ends with the last event."""
-    starts = [(event["phase"], event["time"]) for event in events if event["event"] == "phase"]
-    if any(event["event"] == FINAL_CUT_EVENT for event in events):  # what those reads lack may only be late
+    starts = [(event.phase, event.time) for event in events.select(PhaseBegan)]
+    if events.has(FinalReadsCut):  # what those reads lack may only be late
         starts = [(name, start) for name, start in starts if name != "final"]
-    last = max((event["time"] for event in events), default=0)
+    last = max((event.time for event in events), default=0)
     ends = [*(start for _, start in starts[1:]), last][: len(starts)]  # a run may have been killed before its first event
     return [Phase(name, start, end) for (name, start), end in zip(starts, ends, strict=True)]

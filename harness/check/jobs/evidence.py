@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Mapping
+from typing import NamedTuple
 
 from splitbrain.harness.check.interface.protocol import Checker
 from splitbrain.harness.check.jobs.case import Case, CheckRequest
 from splitbrain.harness.core.checker_rulings import list_findings
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.rulings import Scope
 from splitbrain.harness.core.verdict import Verdict
 
@@ -28,13 +29,9 @@ class Evidence(NamedTuple):
     verdicts: Mapping[str, Verdict]
 
     @property
-    def events(self) -> Sequence[Mapping[str, Any]]:
+    def events(self) -> Events:
         """The run's events. A file has none."""
-        return self.case.context.events
-
-    def find_event(self, name: str) -> Mapping[str, Any] | None:
-        """Return the run's first event of this name, or None."""
-        return next((event for event in self.events if event["event"] == name), None)
+        return self.case.context.log
 
     def cover_findings(self, *names: str) -> tuple[Scope, ...]:
         """Return the scopes of all findings of these checkers. Voiding them keeps a checker's figures, which `Scope(name)` discards."""

@@ -17,7 +17,7 @@ from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.losses.accepting_limit import add_accepting_limit
 from splitbrain.harness.check.losses.loss_windows import LAG_NS
 from splitbrain.harness.check.losses.write_account import may_hide_loss
-from splitbrain.harness.core.behind import find_behind_event
+from splitbrain.harness.core.events.load import Behind
 from splitbrain.harness.core.fault_costs import NO_FAULT, NO_FAULT_OCCASION, FaultCost
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Loss
@@ -92,8 +92,8 @@ def add_fault_costs(case: Case, results: Results) -> None:
     doubled = [facts.pop("doubled_ops") for entry in results.checkers.values() if "doubled_ops" in (facts := entry.get("facts", {}))]
     if not case.context.is_run:  # a file has rows only for its outages
         return
-    if behind := find_behind_event(case.context.events):
-        results.tested["application"] = behind["application"]
+    if behind := case.context.log.first(Behind):
+        results.tested["application"] = behind.application
     _add_counted_losses(results, case.history)
     add_accepting_limit(case, results)
     if doubled and results.availability:

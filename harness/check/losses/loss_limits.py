@@ -11,6 +11,7 @@ from splitbrain.harness.check.losses.loss_division import MAX_PAUSE_S, Stretch, 
 from splitbrain.harness.check.losses.loss_windows import has_line_with_limit
 from splitbrain.harness.core.durations import ANY_LOSS, ANY_LOSS_S, format_upper_bound, parse_limit
 from splitbrain.harness.core.erasure import read_erasure
+from splitbrain.harness.core.events.primaries import FailoverTimes
 from splitbrain.harness.core.fault_costs import LOSS_UNDECIDED, FaultCost
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.formatting import format_count
@@ -72,7 +73,7 @@ class LimitedLosses:
 
 def _is_all_erased(case: Case, losses: Sequence[Loss]) -> bool:
     """Return whether no node's data has survived a `down`, and the loss of the first writes confirms that."""
-    erasure = read_erasure(case.context.events)
+    erasure = read_erasure(case.context.log)
     return erasure is not None and erasure.is_total and any(burst.is_initial for loss in losses for burst in loss.bursts)
 
 
@@ -129,7 +130,7 @@ def _doubt_limits(stretches: Sequence[Stretch], limits_s: Mapping[int, float]) -
 
 def _read_own_limits(case: Case, losses: Sequence[FaultLoss]) -> dict[int, float]:
     """Map the injection of each candidate to the loss that its line, or else --max-loss, accepts."""
-    failover_s = next((event.get("T", 1.0) for event in case.context.events if event["event"] == "failover"), 1.0)
+    failover_s = (case.context.log.first(FailoverTimes) or FailoverTimes()).failover_s
     default_s = parse_limit("max_loss", case.context.max_loss, failover_s) or 0.0
     return {injection.index: _get_limit(injection, default_s) for loss in losses for injection in loss.candidates}
 

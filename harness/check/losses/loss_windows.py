@@ -21,15 +21,14 @@ from itertools import pairwise
 from math import inf
 from typing import NamedTuple
 
-import msgspec
-
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.losses.moments import Gap, group_into_losses, is_first_write, make_burst, make_loss, split_into_series
 from splitbrain.harness.check.timeline.intervals import list_turns
 from splitbrain.harness.check.timeline.windows import Suspect, select_candidates
-from splitbrain.harness.core.behind import find_behind_event
+from splitbrain.harness.core.events.load import Behind, WritesSampled
+from splitbrain.harness.core.events.recovery import FinalWaitEnded
 from splitbrain.harness.core.verdict import Loss
-from splitbrain.harness.core.write_samples import SAMPLE_EVENT, WriteSample
+from splitbrain.harness.core.write_samples import WriteSample
 from splitbrain.harness.history.history import History
 
 log = logging.getLogger(__name__)
@@ -61,10 +60,10 @@ class _Group(NamedTuple):
 def find_losses(gaps: Iterable[Gap], history: History, context: CheckContext, kept: Sequence[int] | None = None) -> list[Loss]:
     """Group lost writes into losses, the largest first. In a run each has its candidates. See `split_into_series` for `kept`."""
     gaps = list(gaps)
-    if gaps and context.is_run:
+    if gaps and context.is_run and not context.log.has_damaged(WritesSampled):
         try:
             return _Dating(history, context).find_losses(gaps, kept)
-        except Exception:  # a damaged event must not cost the verdict; the losses then blame no fault
+        except Exception:  # a failure here must not cost the verdict; the losses then blame no fault
             log.exception("the lost writes could not be related to the faults")
     return group_into_losses(gaps, history)
 
@@ -92,15 +91,13 @@ class _Dating:
         self.is_strict = context.expected in STRICT_MODELS
         self.has_loss_limit = has_loss_limit(history, context)
         self.final_start = min((phase.start for phase in context.phases if phase.name == "final"), default=inf)
-        self.is_application = bool(find_behind_event(context.events))
-        self.has_backlog = self.is_application and any(event["event"] == "final-reads" and event.get("arrived") for event in context.events)
+        self.is_application = context.log.has(Behind)
+        self.has_backlog = self.is_application and any(event.wait.arrived for event in context.log.select(FinalWaitEnded))
         self.samples: dict[int, list[WriteSample]] = {}  # by the acknowledgement of each write in them
         self._is_calm: dict[int, bool] = {}  # by the position of a read
-        for event in context.events:
-            if event["event"] == SAMPLE_EVENT:
-                sample = msgspec.convert(event, WriteSample)
-                for index in (*sample.present, *sample.missing):
-                    self.samples.setdefault(index, []).append(sample)
+        for event in context.log.select(WritesSampled):
+            for index in (*event.sample.present, *event.sample.missing):
+                self.samples.setdefault(index, []).append(event.sample)
 
     def find_losses(self, gaps: Sequence[Gap], kept: Sequence[int] | None) -> list[Loss]:
         """Return one loss for each list of candidates, and for each node's turn in a rolling restart."""

@@ -11,14 +11,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
-from math import inf
 from typing import NamedTuple
 
-import msgspec
-
-from splitbrain.harness.check.timeline.primary_polls import Events
+from splitbrain.harness.check.timeline.phases import find_final_start
+from splitbrain.harness.core.events.base import Damaged
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.load import SideReadDone
 from splitbrain.harness.core.op import OK, Op
-from splitbrain.harness.core.row_events import READ_EVENT, SideRead
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.keys import has_named_key
 
@@ -49,7 +48,9 @@ class Miss(NamedTuple):
 
 def find_misses(history: History, events: Events) -> tuple[int, list[Miss]]:
     """Return how many reads succeeded before the final reads of their sets, and the stale ones among them."""
-    final_start = next((event["time"] for event in events if event["event"] == "phase" and event["phase"] == "final"), inf)
+    final_start = find_final_start(events)
+    if final_start is None:  # no set has a final read
+        return 0, []
     own_reads = list(_iter_history_reads(history))
     load_reads = [read for read in own_reads if read.began < final_start]
     kept = _collect_elements(read for read in own_reads if read.began >= final_start)
@@ -114,12 +115,10 @@ def _iter_history_reads(history: History) -> Iterator[SetRead]:
 
 def _iter_side_reads(history: History, events: Events) -> Iterator[SetRead]:
     previous: dict[tuple[str, int], frozenset[int]] = {}
-    for event in events:
-        if event["event"] == "damaged":  # each later read may build on the one that is missing
+    for event in events.select(SideReadDone, Damaged):
+        if isinstance(event, Damaged):  # each later read may build on the one that is missing
             return
-        if event["event"] != READ_EVENT:
-            continue
-        read = msgspec.convert(event, SideRead)
+        read = event.read
         if read.of >= len(history):  # a run that was killed may not have stored its last ops
             continue
         elements = previous.get((read.node, read.of), frozenset()).difference(read.dropped).union(read.gained)

@@ -5,16 +5,15 @@ A sample is no part of the history, so no witness can quote it, and it never mak
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterable
 
-import msgspec
-
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.load import WritesSampled
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.core.write_doubts import CONFLICT
-from splitbrain.harness.core.write_samples import SAMPLE_EVENT, WriteSample
+from splitbrain.harness.core.write_samples import WriteSample
 from splitbrain.harness.history.history import History
 
 SAMPLED_LOSS, SAMPLED_DELAY = "sampled-loss", "sampled-delay"
@@ -23,19 +22,14 @@ SAMPLED_LOSS, SAMPLED_DELAY = "sampled-loss", "sampled-delay"
 class SampledMisses:
     """The writes that some sample missed, by their acknowledgements. Each counts as back at the end, unless the account says otherwise."""
 
-    def __init__(self, history: History, events: Sequence[Mapping[str, Any]]) -> None:
+    def __init__(self, history: History, events: Events) -> None:
         self._missed_by: dict[int, WriteSample] = {}  # the first complete sample, or else the last one
         self._still_missing: set[int] = set()  # no later sample showed them
         self._open: set[int] = set()
-        for event in events:
-            if event.get("event") == SAMPLE_EVENT:
-                self._add(event, history)
+        for event in events.select(WritesSampled):
+            self._add(event.sample, history)
 
-    def _add(self, event: Mapping[str, Any], history: History) -> None:
-        try:
-            sample = msgspec.convert(event, WriteSample)
-        except msgspec.ValidationError:  # a damaged event must not cost the verdict
-            return
+    def _add(self, sample: WriteSample, history: History) -> None:
         self._still_missing.difference_update(sample.present)
         for write in sample.missing:
             # The history may have been cut short, or an accepted loss erased from it.

@@ -13,19 +13,19 @@ The result is an `AtEnd`, from which the headline, the table of costs and --max-
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
-
-import msgspec
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from splitbrain.harness.check.final_reads.final_state import COUNTER_AMOUNT
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.losses.loss_windows import STRICT_MODELS, find_losses
 from splitbrain.harness.check.losses.moments import Gap
 from splitbrain.harness.check.losses.sampled_misses import SampledMisses
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.recovery import LateWritesAwaited, WritesInDoubt
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import CUT_SHORT, AtEnd, Reason, Verdict
-from splitbrain.harness.core.write_doubts import CONFLICT, DOUBT_EVENT, EXPIRY, INCOMPLETE, LATE_WAIT_EVENT, WriteDoubt
+from splitbrain.harness.core.write_doubts import CONFLICT, EXPIRY, INCOMPLETE, WriteDoubt
 from splitbrain.harness.history.history import History
 
 NOT_READ = Reason("no-final-read", "no final read covers them")
@@ -56,17 +56,16 @@ class WriteAccount:
         self._must_agree = must_agree or self._is_strict
         self._gaps: list[Gap] = []
         self._undecided: Counter[Reason] = Counter()
-        self._samples = SampledMisses(history, context.events)
+        self._samples = SampledMisses(history, context.log)
         self._has_final_reads = False
         # The run's doubts by the text of their keys; None stands for all keys.
         self._doubts: dict[str | None, Reason] = {}
         self._conflicts: dict[str | None, Reason] = {}
-        for doubt in (_read_doubt(event) for event in context.events if event.get("event") == DOUBT_EVENT):
+        for doubt in _read_doubts(context.log):
             by_key = self._conflicts if doubt.kind == CONFLICT else self._doubts
             for key in doubt.keys or [None]:
                 by_key.setdefault(None if key is None else str(key), Reason(doubt.kind, doubt.says, hint=doubt.hint))
-        waits = [event for event in context.events if event.get("event") == LATE_WAIT_EVENT]
-        if waits and not waits[-1].get("is_over"):
+        if (wait := context.log.last(LateWritesAwaited)) and not wait.is_over:
             self._doubts.setdefault(None, Reason(CUT_SHORT, "the run ended before late data had been waited for"))
 
     @property
@@ -179,9 +178,7 @@ def may_hide_loss(at_end: AtEnd) -> bool:
     return at_end.may_hide_loss
 
 
-def _read_doubt(event: Mapping[str, Any]) -> WriteDoubt:
-    try:
-        return msgspec.convert(event, WriteDoubt)
-    except msgspec.ValidationError:
-        kind = CONFLICT if event.get("kind") == CONFLICT else INCOMPLETE
-        return WriteDoubt(kind, "the run doubted its final reads, in an event that is damaged")
+def _read_doubts(events: Events) -> Iterator[WriteDoubt]:
+    yield from (event.doubt for event in events.select(WritesInDoubt))
+    if events.has_damaged(WritesInDoubt):
+        yield WriteDoubt(INCOMPLETE, "the run doubted its final reads, in an event that is damaged")

@@ -14,8 +14,9 @@ from math import inf
 from typing import Any, NamedTuple
 
 from splitbrain.harness.check.losses.moments import ReadResult, find_gaps
+from splitbrain.harness.check.timeline.phases import find_final_start
 from splitbrain.harness.check.timeline.timeline import Timeline
-from splitbrain.harness.core.behind import find_behind_event
+from splitbrain.harness.core.events.load import Behind
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.verdict import AtEnd
 from splitbrain.harness.history.history import Call, History
@@ -112,9 +113,9 @@ class _Contents:
 
 def find_fates(timeline: Timeline, at_ends: Sequence[AtEnd]) -> Fates:
     """Return the fates of a run's writes; none unless the checkers found that some are missing at the end."""
-    history, events = timeline.history, timeline.events
+    history, events = timeline.history, timeline.log
     incomplete = [at_end for at_end in at_ends if at_end.on_no_node or at_end.on_some_nodes]
-    final_start = next((event["time"] for event in events if event["event"] == "phase" and event["phase"] == "final"), None)
+    final_start = find_final_start(events)
     if not incomplete or final_start is None:
         return Fates()
     if incomplete[0].of == "keys":
@@ -125,7 +126,7 @@ def find_fates(timeline: Timeline, at_ends: Sequence[AtEnd]) -> Fates:
         return Fates()
     contents = _Contents(history.calls(), final_start)
     fates = _find_element_fates(history, contents, timeline.polls.find_rivals())
-    if find_behind_event(events):  # what an application still showed in the final phase came from its cache
+    if events.has(Behind):  # what an application still showed in the final phase came from its cache
         fates.lost = [write._replace(shown_at=write.call.time) if write.shown_at >= final_start else write for write in fates.lost]
     fates.lost = [_apply_window(write, incomplete[0]) for write in fates.lost if _is_counted(write, incomplete[0])]
     return fates

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Collection, Iterator, Sequence
 
-import msgspec
-
-from splitbrain.harness.core.events.cluster import Caller, RecordedMove
+from splitbrain.harness.core.events.cluster import Caller, NodeMoved, RecordedMove
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.fixes import Change, Fix
-from splitbrain.harness.core.protocols.addresses import MOVED_EVENT
 from splitbrain.harness.core.protocols.server_programs import list_server_programs
 from splitbrain.harness.store.results import Results
 
@@ -30,16 +27,16 @@ NEEDS_SUBNET = Change(obstacle="you must choose a subnet that is free on your ho
 NEEDS_OWN_SETTINGS = Change(obstacle="it is a change to the configuration or code of that service")
 
 
-def add_address_fixes(events: Sequence[Mapping[str, Any]], results: Results) -> None:
+def add_address_fixes(events: Events, results: Results) -> None:
     """Add the fixes for a new address to those that the results already have."""
     results.fixes.extend(select_address_fixes(events, results.broken, has_other_fix=bool(results.fixes)))
 
 
-def select_address_fixes(events: Sequence[Mapping[str, Any]], broken: Collection[str], has_other_fix: bool) -> list[Fix]:
+def select_address_fixes(events: Events, broken: Collection[str], has_other_fix: bool) -> list[Fix]:
     """Return the fixes for a run whose anomalies have the types `broken`."""
     if EXPLAINED_TYPES.isdisjoint(broken):
         return []
-    moves = [msgspec.convert(event, RecordedMove) for event in events if event["event"] == MOVED_EVENT]
+    moves = [event.move for event in events.select(NodeMoved)]
     fixes = [fix for move in moves for fix in _explain_callers(move)]
     if fixes or has_other_fix or not moves:
         return fixes

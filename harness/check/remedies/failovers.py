@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import msgspec
-
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.remedies.fixes import list_outage_risks
 from splitbrain.harness.check.timeline.inquiries import list_missed_takeovers
+from splitbrain.harness.core.events.primaries import NoFailoverManager, PrimaryDemoted
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.coordinators import COORDINATOR_DOWN
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.fault_costs import FaultCost
 from splitbrain.harness.core.fixes import Change, Fix
-from splitbrain.harness.core.protocols.failover_managers import DEMOTED_EVENT, NO_COORDINATOR, NO_FAILOVER, UNMANAGED_EVENT
+from splitbrain.harness.core.protocols.failover_managers import NO_COORDINATOR, NO_FAILOVER
 from splitbrain.harness.core.row_events import ROW_LOAD
 from splitbrain.harness.store.accepted_rows import OUTAGE_TYPES
 from splitbrain.harness.store.plan import Plan
@@ -34,7 +33,7 @@ def add_failover_advice(case: Case, plan: Plan, results: Results) -> None:
     if plan.load_style != ROW_LOAD:
         return
     cures = []
-    for missed in list_missed_takeovers(case.timeline, case.context.events):
+    for missed in list_missed_takeovers(case.timeline):
         diagnosis = missed.inquiry.diagnosis
         if diagnosis.fix is not None and diagnosis.is_intended:
             cures.append(diagnosis.fix)
@@ -57,13 +56,13 @@ def _has_stopped_writes(cost: FaultCost) -> bool:
 
 def _list_outage_cures(case: Case, plan: Plan, results: Results) -> list[Fix]:
     if plan.failure == COORDINATOR_DOWN:
-        demotions = [msgspec.convert(event["cure"], Fix) for event in case.context.events if event["event"] == DEMOTED_EVENT]
+        demotions = [event.cure for event in case.context.log.select(PrimaryDemoted)]
         return demotions or [SPREAD_COORDINATORS]
     expects_takeover = get_expectation(plan.failure) is Expectation.TAKEOVER
-    cures = list_outage_risks(case.context.events) if expects_takeover or plan.failure == REPLICA_RESTART else []
+    cures = list_outage_risks(case.context.log) if expects_takeover or plan.failure == REPLICA_RESTART else []
     is_replaced = any(cost.new_primary for cost in results.availability)  # by something that the survey has missed
     if expects_takeover and not is_replaced:
-        cures += [_advise_manager(event["usual_manager"]) for event in case.context.events if event["event"] == UNMANAGED_EVENT]
+        cures += [_advise_manager(event.usual_manager) for event in case.context.log.select(NoFailoverManager)]
     return cures
 
 

@@ -8,9 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
-
-import msgspec
+from typing import NamedTuple, TypeVar
 
 from splitbrain.harness.check.jobs.case import Case
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES, READ_RULES, Evidence, is_last_before_total_power_cut
@@ -19,11 +17,14 @@ from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES, select_
 from splitbrain.harness.check.remedies.retention import select_retention_fixes
 from splitbrain.harness.check.remedies.shared_data import list_shared_data_risks
 from splitbrain.harness.check.timeline.primary_polls import Polls
+from splitbrain.harness.core.events.cluster import Nodes
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.subject import RisksRead, SettingsOverridden
 from splitbrain.harness.core.failures.declaration import Expectation, Failure
-from splitbrain.harness.core.fixes import RISKS_EVENT, Fix, FoundRisk, Mechanism, RecordedRisks
+from splitbrain.harness.core.fixes import Fix, FoundRisk, Mechanism, RecordedRisks
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.protocols.repairs import TORN_FILE
-from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.events import load_events
 from splitbrain.harness.store.results import Results
 
 MIN_EXPLAINED_SHARE = 0.5  # of the symptoms, by all named risks together; it must be exceeded
@@ -34,7 +35,6 @@ AVAILABILITY_TYPES = frozenset(
 GENERAL_CASES = {"power-cut": "crash", "lone-primary": "failover", "replica-read": "stale-read"}  # of these special mechanisms
 DURABILITY = ("crash", "power-cut", "torn-page")
 COMPANIONS = {"crash": DURABILITY, "power-cut": DURABILITY, TORN_FILE: ("power-cut", "torn-page")}
-Events = Sequence[Mapping[str, Any]]
 Symptom = TypeVar("Symptom")
 
 
@@ -48,7 +48,7 @@ class Match(NamedTuple):
 
 def select_fixes(case: Case, results: Results) -> list[Fix]:
     """Return the fixes that fit the violations, best first. Add a warning to the results if one may be missing for lack of settings."""
-    events = case.context.events
+    events = case.context.log
     if results.valid is not False:
         return []
     recorded = _read_recorded(events)
@@ -68,11 +68,8 @@ def select_fixes(case: Case, results: Results) -> list[Fix]:
 
 def list_open_risks(run: Path, failure: Failure) -> list[Fix]:
     """Return the risks that this run recorded, and that could lose writes in its failure, whether or not they did."""
-    events = read_events(run / "events.jsonl")
-    try:
-        recorded = _read_recorded(events)
-    except msgspec.ValidationError:  # the run's own check reports a damaged event
-        return []
+    events = load_events(run / "events.jsonl")
+    recorded = _read_recorded(events)
     polls = Polls(events)  # the history is not needed, and may be large
     mechanisms = set(failure.loses_by)
     if polls.has_promotion or (failure.expects is Expectation.RETURN and recorded.fails_over):  # any node may be the first to return
@@ -115,11 +112,12 @@ def _list_risks(events: Events, mechanisms: Collection[str]) -> list[Fix]:
 
 
 def _read_recorded(events: Events) -> RecordedRisks:
-    return msgspec.convert(next((event for event in events if event["event"] == RISKS_EVENT), {}), RecordedRisks)
+    event = events.first(RisksRead)
+    return event.risks if event else RecordedRisks()
 
 
 def _list_serving(events: Events) -> set[str]:
-    return {node for event in events if event["event"] == "nodes" for node in event.get("serving", ())}
+    return {node for event in events.select(Nodes) for node in event.serving}
 
 
 def _explain_symptoms(case: Case, results: Results, recorded: RecordedRisks, evidence: Evidence) -> list[Fix]:
@@ -131,7 +129,7 @@ def _explain_symptoms(case: Case, results: Results, recorded: RecordedRisks, evi
         reason = next(iter(recorded.unread.values()))
         results.warnings.append(f"the settings of {', '.join(recorded.unread)} could not be read, so a fix may be missing: {reason}")
     read_nodes = evidence.serving - recorded.unread.keys()
-    return [_make_fix(match.found, match.mechanism, read_nodes, case.context.events) for match in matches]
+    return [_make_fix(match.found, match.mechanism, read_nodes, case.context.log) for match in matches]
 
 
 def _list_stale_reads(case: Case, results: Results) -> list[Op]:
@@ -203,7 +201,7 @@ def _get_cause(match: Match) -> str:
 
 
 def _make_fix(found: FoundRisk, mechanism: str, read_nodes: Collection[str], events: Events) -> Fix:
-    is_attached = any(event["event"] == "overrides" for event in events)
+    is_attached = events.has(SettingsOverridden)
     says = found.risk.says
     if not set(found.nodes).issuperset(read_nodes):
         says = f"on {', '.join(found.nodes)}, {says}"

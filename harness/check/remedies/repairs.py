@@ -52,4 +52,4 @@ def _list_causes(mechanism: str, evidence: Evidence) -> list[FaultInterval]:
 
 def _has_logged(case: Case, node: str, pattern: re.Pattern[str], since: int) -> bool:
     lines = case.context.service_lines
-    return lines is not None and any(pattern.search(line.text) for line in lines.read_node(node, since, case.context.events[-1]["time"]))
+    return lines is not None and any(pattern.search(line.text) for line in lines.read_node(node, since, case.context.log.end))

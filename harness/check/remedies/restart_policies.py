@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 
-from splitbrain.harness.check.remedies.fixes import Events, list_spreading_risks
+from splitbrain.harness.check.remedies.fixes import list_spreading_risks
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.node_names import get_nodes
 from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.restarts import ANY_EXIT, RESTART_PROGRAM, Host
-from splitbrain.harness.core.util.node_labels import find_nodes_event
 
 MECHANISM = "restart-policy"
 POLICY = "unless-stopped"
@@ -41,7 +42,7 @@ def explain_unsafe_policy(change: Change, runs: Iterable[Events], written: Colle
     """
     services = {setting.rpartition("=")[0] for setting in change.settings}
     for events in runs:
-        roles = find_nodes_event(events).get("roles", {})
+        roles = get_nodes(events).roles
         for risk in list_spreading_risks(events):
             is_restarted = any(roles.get(node) in services for node in risk.nodes)
             if is_restarted and risk.action not in written:

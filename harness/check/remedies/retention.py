@@ -33,7 +33,7 @@ def _shows_symptom(case: Case, anomaly: Anomaly, log: PrimaryLog) -> bool:
     lines = case.context.service_lines
     if lines is None:
         return False
-    return any(symptom in line.text for line in lines.read_node(anomaly.witness["node"], log.time, case.context.events[-1]["time"]))
+    return any(symptom in line.text for line in lines.read_node(anomaly.witness["node"], log.time, case.context.log.end))
 
 
 def _make_fix(risk: Risk, nodes: list[str]) -> Fix:

@@ -2,29 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Collection, Iterable
 
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.subject import Subject
 from splitbrain.harness.core.fixes import Change, Fix
-from splitbrain.harness.core.shared_data import read_shared_data
 
 COST = "the servers are down once, and each replica copies its data anew"
 OWN_CHOICE = Change(obstacle="only you know whose data the shared files should remain")
 
 
-def list_shared_data_risks(events: Sequence[Mapping[str, Any]]) -> list[Fix]:
+def list_shared_data_risks(events: Events) -> list[Fix]:
     """Return a standing risk for each group of servers that overwrite each other's files."""
-    subject: Mapping[str, Any] = next((event for event in events if event["event"] == "subject"), {})
-    in_effect = [shared for shared in read_shared_data(subject) if shared.is_in_effect]
+    subject = events.first(Subject) or Subject()
+    in_effect = [shared for shared in subject.shared_data if shared.is_in_effect]
     return [Fix(shared.describe(), shared.advise(), cost=COST, change=OWN_CHOICE) for shared in in_effect]
 
 
-def explain_unsafe_change(subjects: Iterable[Mapping[str, Any]], services: Collection[str], settings: Collection[str]) -> str:
+def explain_unsafe_change(subjects: Iterable[Subject], services: Collection[str], settings: Collection[str]) -> str:
     """Return why no override may recreate these services with these settings, as a clause; "" if one may.
 
-    `subjects` are the events `subject` of the runs. Any change is unsafe, since a server that starts loads what another has written.
+    `subjects` are those of the runs. Any change is unsafe, since a server that starts loads what another has written.
     """
-    recorded = [shared for subject in subjects for shared in read_shared_data(subject)]
+    recorded = [shared for subject in subjects for shared in subject.shared_data]
     for shared in sorted(recorded, key=lambda shared: not shared.is_in_effect):
         is_affected = not shared.folders.keys().isdisjoint(services)
         if is_affected and (not shared.setting or shared.setting in settings):

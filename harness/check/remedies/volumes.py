@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import PurePosixPath
-from typing import Any
 
 from splitbrain.harness.check.losses.mechanisms import LOSS_RULES
 from splitbrain.harness.check.remedies.host_names import list_host_name_fixes
@@ -12,9 +11,10 @@ from splitbrain.harness.check.remedies.repairs import BROKEN_NODE_TYPES
 from splitbrain.harness.clusters.attached.data_folders import SHARED_FOLDER
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.erasure import Erasure, Place, explains_loss, read_erasure
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.node_names import get_nodes
 from splitbrain.harness.core.events.projects import Backing, ServiceStorage
 from splitbrain.harness.core.fixes import Change, Fix
-from splitbrain.harness.core.util.node_labels import find_nodes_event
 from splitbrain.harness.store.results import Results
 
 MECHANISM, PROGRAM = "recreation", "volume"
@@ -35,7 +35,7 @@ UNKNOWN_FOLDER = Fix(
 )
 
 
-def add_volume_fixes(events: Sequence[Mapping[str, Any]], results: Results) -> None:
+def add_volume_fixes(events: Events, results: Results) -> None:
     """Put the missing volumes and host names among the results' fixes."""
     erasure = read_erasure(events)
     if erasure is None or results.valid is not False:
@@ -50,7 +50,7 @@ def add_volume_fixes(events: Sequence[Mapping[str, Any]], results: Results) -> N
         results.fixes = [*host_names, *results.fixes] if results.fixes else fixes
 
 
-def list_volume_fixes(erasure: Erasure, events: Sequence[Mapping[str, Any]]) -> list[Fix]:
+def list_volume_fixes(erasure: Erasure, events: Events) -> list[Fix]:
     """Return a fix for each erased folder of the system. One that kept only its helper's data, or only its own, might not start."""
     services_by_flaw: dict[tuple[Place, str, str, str], list[str]] = {}
     for service in erasure.system:
@@ -60,7 +60,7 @@ def list_volume_fixes(erasure: Erasure, events: Sequence[Mapping[str, Any]]) -> 
             services_by_flaw.setdefault(flaw, []).append(service)
     if not services_by_flaw:
         return [UNKNOWN_FOLDER] if erasure.is_total and not erasure.left_behind else []
-    roles = find_nodes_event(events)["roles"]
+    roles = get_nodes(events).roles
     fixes = []
     for (place, where, point, obstacle), services in services_by_flaw.items():
         says = f"`down` and `up` erase {place.folder} of {format_name_list(services)}: {where}"

@@ -7,13 +7,15 @@ from collections.abc import Iterator
 
 import msgspec
 
-from splitbrain.harness.check.restarts.left_down import Events
 from splitbrain.harness.core.aliases import format_name_list
-from splitbrain.harness.core.events.projects import AppliedChange
+from splitbrain.harness.core.events.cluster import LeftBroken
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.node_names import get_nodes
+from splitbrain.harness.core.events.projects import AppliedChange, ChangeDoubt, ChangePending, LoginRemoved
+from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.fixes import Fix
-from splitbrain.harness.core.protocols.applying import CHANGE_DOUBT, CHANGE_PENDING, LOGIN_REMOVED, STEP_FAILED, read_applied_change
+from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED, STEP_FAILED, read_applied_change
 from splitbrain.harness.core.protocols.node_changes import CONTAINER_REMOVED
-from splitbrain.harness.core.util.node_labels import find_nodes_event
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.store.results import Results
 
@@ -25,11 +27,11 @@ KEEP_THE_DATA = "Do not apply it this way to a project with data: move the data 
 
 def check_applied_change(events: Events) -> dict[str, Verdict]:
     """Return the verdict on a run's override, under its name. A run without one has none, nor has one that could not rehearse it."""
-    if any(event["event"] == CHANGE_DOUBT for event in events):
+    if events.has(ChangeDoubt):
         return {}
     change = read_applied_change(events)
-    if change is None and any(event["event"] == CHANGE_PENDING for event in events):
-        reason = Reason(CHANGE_PENDING, "the override of --apply was never applied", "so this run has tested only the unchanged project")
+    if change is None and events.has(ChangePending):
+        reason = Reason("change-pending", "the override of --apply was never applied", "so this run has tested only the unchanged project")
         return {CHECKER: Verdict("unknown", reasons=[reason])}
     if change is None:
         return {}
@@ -44,18 +46,17 @@ def check_applied_change(events: Events) -> dict[str, Verdict]:
 def _list_anomalies(change: AppliedChange, events: Events) -> Iterator[Anomaly]:
     if change.failed_step:
         yield Anomaly(STEP_FAILED, change.failed_step, witness={"says": change.failed_step})
-    for event in events:
-        if event["event"] == LOGIN_REMOVED:
-            says = f"{event['node']} demanded a password before, and now serves clients without one"
-            yield Anomaly(LOGIN_REMOVED, says, witness={"node": event["node"]})
+    for event in events.select(LoginRemoved):
+        says = f"{event.node} demanded a password before, and now serves clients without one"
+        yield Anomaly(LOGIN_REMOVED, says, witness={"node": event.node})
     # A service may break only after it has seemed ready. In other runs, that is a mere remark.
-    nodes = {label: node for node, label in find_nodes_event(events).get("labels", {}).items()}
-    reported = {event["node"] for event in events if event["event"] == NOT_RECOVERED}
-    for event in events:
-        if event["event"] != "left-broken" or event["problem"] == CONTAINER_REMOVED:  # the override has scaled its service down
+    nodes = {label: node for node, label in get_nodes(events).labels.items()}
+    reported = {event.node for event in events.select(NotRecovered)}
+    for broken in events.select(LeftBroken):
+        if broken.problem == CONTAINER_REMOVED:  # the override has scaled its service down
             continue
-        if (node := nodes.get(event["container"], event["container"])) not in reported:
-            says = f"it {event['problem']}"
+        if (node := nodes.get(broken.container, broken.container)) not in reported:
+            says = f"it {broken.problem}"
             yield Anomaly(NOT_RECOVERED, f"{node} did not come back after the change: {says}", witness={"node": node, "says": says})
 
 

@@ -6,29 +6,28 @@ A deliberate stop does not count: whoever stops a container also starts it. Noth
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
-
-import msgspec
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.remedies.restart_policies import suggest_policy
 from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes
 from splitbrain.harness.check.timeline.timeline import Timeline
-from splitbrain.harness.core.restarts import KILLED_CODE, POLICIES_EVENT, Host, RestartPolicy
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.exits import UnexpectedExit
+from splitbrain.harness.core.events.projects import RestartPolicies
+from splitbrain.harness.core.restarts import KILLED_CODE, Host, RestartPolicy
 from splitbrain.harness.store.results import Results
 
 KILLING_FAULTS = ("kill", "restart")
 POWER_CUT_CODE = 255
-Events = Sequence[Mapping[str, Any]]
 
 
 def add_left_down(results: Results, context: CheckContext, timeline: Timeline) -> None:
     """Fill `left_down` and `cures` for the run's kills, power cuts and exits. A run without a record of the policies gets neither."""
-    events = context.events
-    recorded = next((event for event in events if event["event"] == POLICIES_EVENT), None)
+    events = context.log
+    recorded = events.first(RestartPolicies)
     if recorded is None:
         return
-    host = msgspec.convert(recorded, Host)
+    host = recorded.host
     by_node = {host.containers[name].node: name for name in host.list_needed()}
     policies = {node: host.containers[name].policy for node, name in by_node.items() if node}
     nodes = {*_list_struck(host, policies, timeline.faults), *_list_exited(policies, events)}
@@ -74,10 +73,10 @@ def _find_exit_code(host: Host, fault: FaultInterval) -> int | None:
 
 def _list_exited(policies: Mapping[str, RestartPolicy], events: Events) -> Iterator[str]:
     """Yield the nodes that exited by themselves, and that Docker did not start again."""
-    for event in events:
-        if event["event"] != "unexpected-exit" or event.get("restarts", True) or event["node"] not in policies:
+    for event in events.select(UnexpectedExit):
+        if event.restarts is not False or event.node not in policies:
             continue
-        policy = policies[event["node"]]
+        policy = policies[event.node]
         # A traced server runs without its policy, so that it stayed down proves nothing unless the policy can give up.
-        if policy.max_retries or not policy.restarts_after(event["code"]):
-            yield event["node"]
+        if policy.max_retries or not policy.restarts_after(event.code):
+            yield event.node

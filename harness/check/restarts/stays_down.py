@@ -9,16 +9,18 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-import msgspec
 from msgspec.structs import replace
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.remedies import addresses
 from splitbrain.harness.check.remedies.restart_policies import describe_missing_policy, suggest_policy
-from splitbrain.harness.check.restarts.left_down import Events, add_cure, note_left_down
+from splitbrain.harness.check.restarts.left_down import add_cure, note_left_down
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.projects import Booted
+from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.overload import OVERLOAD_HINT, measure_overload_s
-from splitbrain.harness.core.restarts import BOOT_EVENT, STAYS_DOWN, Absentee, Boot, Fate, Host
+from splitbrain.harness.core.restarts import STAYS_DOWN, Absentee, Boot, Fate, Host
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
 from splitbrain.harness.store.results import Results
@@ -43,7 +45,7 @@ class Absence(NamedTuple):
 
 def check_reboots(context: CheckContext) -> dict[str, Verdict]:
     """Return the verdict on a run's reboots, under its name. A run without one has none."""
-    boots = _read_boots(context.events)
+    boots = _read_boots(context.log)
     if not boots:
         return {}
     absences = list(_list_absences(boots))
@@ -56,7 +58,7 @@ def check_reboots(context: CheckContext) -> dict[str, Verdict]:
         headline = f"nothing shows whether {doubtful[0].service} comes back after a reboot"
         return {STAYS_DOWN: Verdict("unknown", reasons=[Reason("recovery-undecided", headline, doubtful[0].cause, UNDECIDED_HINT)])}
     # A busy machine spaces the retries out, so they last longer than they would on the user's.
-    if escapes := list(_describe_escapes(_read_boots(_select_overloaded(context.events)))):
+    if escapes := list(_describe_escapes(_read_overloaded_boots(context.log))):
         headline = "the machine was too busy to show whether the retries of a restart policy suffice"
         return {STAYS_DOWN: Verdict("unknown", reasons=[Reason("recovery-undecided", headline, escapes[0], OVERLOAD_HINT)])}
     return {STAYS_DOWN: Verdict(True)}
@@ -64,18 +66,18 @@ def check_reboots(context: CheckContext) -> dict[str, Verdict]:
 
 def explain_reboots(results: Results, context: CheckContext) -> None:
     """Add what the reboots left down to the results, with a fix if that is a finding, and otherwise with a cure."""
-    boots = _read_boots(context.events)
+    boots = _read_boots(context.log)
     results.warnings += dict.fromkeys(_describe_unneeded(boots))
-    _explain_moves(results, boots, context.events)
+    _explain_moves(results, boots, context.log)
     absences = [absence for absence in _list_absences(boots) if absence.is_certain]
     if not absences:
-        _explain_escapes(results, boots, context.events)
+        _explain_escapes(results, boots, context.log)
         return
     host = absences[0].host
     note_left_down(results, host, [absence.container for absence in absences if absence.host is host], context.servers)
     if STAYS_DOWN not in results.broken:
-        add_cure(results, host, context.events)
-    elif fix := suggest_policy(host, context.events, _join_causes(absences)):
+        add_cure(results, host, context.log)
+    elif fix := suggest_policy(host, context.log, _join_causes(absences)):
         results.fixes.append(fix)
 
 
@@ -92,14 +94,17 @@ def _describe_escapes(boots: Sequence[Boot]) -> Iterator[str]:
             yield f"{service} needed {policy.retries} of its {format_count(policy.max_retries, 'retry', 'retries')} after the reboot"
 
 
-def _select_overloaded(events: Events) -> Events:
-    """Return the events of the boots during which the machine was overloaded."""
-    boots = (event for event in events if event["event"] == BOOT_EVENT)
-    return [boot for boot in boots if measure_overload_s(events, boot["time"] - boot["took_s"] * 1e9, boot["time"])]
+def _read_overloaded_boots(events: Events) -> list[Boot]:
+    """Return the boots during which the machine was overloaded."""
+    return [
+        _drop_jobs(event.boot)
+        for event in events.select(Booted)
+        if measure_overload_s(events, event.time - event.boot.took_s * 1e9, event.time)
+    ]
 
 
 def _read_boots(events: Events) -> list[Boot]:
-    return [_drop_jobs(msgspec.convert(event, Boot)) for event in events if event["event"] == BOOT_EVENT]
+    return [_drop_jobs(event.boot) for event in events.select(Booted)]
 
 
 def _drop_jobs(boot: Boot) -> Boot:
@@ -176,7 +181,7 @@ def _describe_unneeded(boots: Sequence[Boot]) -> Iterator[str]:
 def _explain_moves(results: Results, boots: Sequence[Boot], events: Events) -> None:
     """Name the new addresses as a possible cause, if the system did not recover and nothing else explains that."""
     services = sorted({service for boot in boots for service in _list_moved_services(boot)})
-    has_recovered = not any(event["event"] == "not-recovered" for event in events)
+    has_recovered = not events.has(NotRecovered)
     if not services or results.valid is True or results.fixes or (has_recovered and list(results.broken) == [STAYS_DOWN]):
         return
     says = f"the reboot changed the addresses of {', '.join(services)}, since Docker assigns them in the order of the starts"

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from splitbrain.harness.check.explanations.run_facts import ERROR_FILE, describe_early_end
-from splitbrain.harness.check.explanations.run_failures import CRASHED, HOOK_FAILED
 from splitbrain.harness.check.jobs.evidence import Evidence
+from splitbrain.harness.core.events.run import HookFailed, RunCrashed
 from splitbrain.harness.core.rulings import Doubt
 from splitbrain.harness.core.verdict import CUT_SHORT, Reason
 
@@ -17,9 +17,9 @@ def doubt_early_end(evidence: Evidence) -> Iterator[Doubt]:
     folder, context = Path(evidence.case.path), evidence.case.context
     if not context.is_run:
         return
-    failures = [event for event in evidence.events if event["event"] in (CRASHED, HOOK_FAILED) and event.get("cut_short")]
+    failures = [event for event in evidence.events.select(RunCrashed, HookFailed) if event.cut_short]
     if failures:
-        yield make_early_end_doubt(str(failures[-1].get("says", "")))
+        yield make_early_end_doubt(failures[-1].says)
     elif context.unfinished and (folder / ERROR_FILE).exists():  # a full disk, or a mistake in a user's file
         yield make_early_end_doubt(describe_early_end(evidence.events, folder))
 

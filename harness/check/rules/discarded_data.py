@@ -16,6 +16,8 @@ from collections.abc import Iterator
 from splitbrain.harness.check.jobs.evidence import SEEN_WITHOUT_CLIENTS, Evidence
 from splitbrain.harness.check.timeline.node_changes import find_unfair_change
 from splitbrain.harness.core.checker_rulings import list_violations
+from splitbrain.harness.core.events.cluster import Figures
+from splitbrain.harness.core.events.exits import DataDiscarded
 from splitbrain.harness.core.op import INVOKE
 from splitbrain.harness.core.rulings import Doubt, Scope
 from splitbrain.harness.core.verdict import Anomaly, Reason, Verdict
@@ -29,10 +31,10 @@ REPORT_DELAY_NS = 3_000_000_000  # the kubelet may restart a container this long
 
 def doubt_dropped_data(evidence: Evidence) -> Iterator[Doubt]:
     """Yield a doubt for each invalid checker that needs the run's data, if the system's own settings made it drop some."""
-    drop = next((event for event in evidence.events if event["event"] == "figures" and event["figures"].get("explains_loss")), None)
+    drop = next((event for event in evidence.events.select(Figures) if event.figures.get("explains_loss")), None)
     if drop is None:
         return
-    cause = f"{drop['node']} {drop['figures']['warning']}"
+    cause = f"{drop.node} {drop.figures['warning']}"
     for name, verdict in evidence.verdicts.items():
         if verdict.valid is False and name not in NEEDING_NO_DATA:
             reason = Reason(DATA_DISCARDED, f"what was found ({_name_violations(verdict)}) proves nothing", cause)
@@ -52,14 +54,14 @@ def doubt_after_change(evidence: Evidence) -> Iterator[Doubt]:
 
 def doubt_after_discard(evidence: Evidence) -> Iterator[Doubt]:
     """Yield a doubt for each checker that has found violations only after the cluster discarded data."""
-    discard = evidence.find_event(DATA_DISCARDED)
+    discard = evidence.events.first(DataDiscarded)
     if discard is None:
         return
-    for name, verdict in _list_later_verdicts(evidence, discard["time"]):
+    for name, verdict in _list_later_verdicts(evidence, discard.time):
         reason = Reason(
             DATA_DISCARDED,
             f"the cluster discarded data, which may explain what was found later ({_name_violations(verdict)})",
-            f"{discard['says']} (at {discard['time'] / 1e9:.1f} s)",
+            f"{discard.says} (at {discard.time / 1e9:.1f} s)",
             "put the data on a persistent volume, or use no fault that ends a container",
         )
         yield Doubt(DATA_DISCARDED, reason, voids=(Scope(name),))

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-import msgspec
-
 from splitbrain.harness.check.jobs.evidence import Evidence
-from splitbrain.harness.core.events.subject import UntestedService
+from splitbrain.harness.core.events.subject import Gaps
 from splitbrain.harness.core.rulings import Doubt
-from splitbrain.harness.store.untested import GAPS_EVENT
 
 
 def doubt_gaps(evidence: Evidence) -> Iterator[Doubt]:
     """Yield a doubt for each gap. What the run has found in the rest stands."""
-    if (event := evidence.find_event(GAPS_EVENT)) is not None:
-        yield from (Doubt(GAPS_EVENT, service.describe_gap()) for service in msgspec.convert(event["services"], list[UntestedService]))
+    if event := evidence.events.first(Gaps):
+        yield from (Doubt(event.tag, service.describe_gap()) for service in event.services)

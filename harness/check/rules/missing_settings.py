@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from splitbrain.harness.check.jobs.evidence import Evidence
-from splitbrain.harness.core.protocols.copies import MISSING_SETTINGS
+from splitbrain.harness.core.events.projects import SettingsMissing
 from splitbrain.harness.core.rulings import Doubt
 from splitbrain.harness.core.verdict import Reason
 
 
 def doubt_missing_settings(evidence: Evidence) -> Iterator[Doubt]:
     """Yield a doubt for each lack. Findings stand: the project's files do what was seen."""
-    for event in evidence.case.context.events:
-        if event["event"] == MISSING_SETTINGS:
-            headline = f"the copy lacks settings of the original's {event['service']}"
-            yield Doubt(MISSING_SETTINGS, Reason(MISSING_SETTINGS, headline, event["says"], event["hint"]))
+    for event in evidence.events.select(SettingsMissing):
+        missing = event.missing
+        headline = f"the copy lacks settings of the original's {missing.service}"
+        yield Doubt(event.tag, Reason(event.tag, headline, missing.says, missing.hint))

@@ -15,11 +15,11 @@ from splitbrain.harness.core.rule_lists import describe_failed_rule
 from splitbrain.harness.core.verdict import Verdict
 
 RECORD_CHECKS: dict[str, Callable[[Case, CheckRequest], dict[str, Verdict]]] = {
-    LEFT_BROKEN: lambda case, _: check_left_broken(case.context.events),
+    LEFT_BROKEN: lambda case, _: check_left_broken(case.context.log),
     ANSWERED_WHILE_DOWN: lambda case, _: check_dead_answers(case.history, case.context),
     "missing-id": lambda case, _: check_missing_ids(case.history),
     "stays-down": lambda case, _: check_reboots(case.context),
-    "applied-change": lambda case, _: check_applied_change(case.context.events),
+    "applied-change": lambda case, _: check_applied_change(case.context.log),
     LOST_KEYS: check_lost_keys,
 }
 

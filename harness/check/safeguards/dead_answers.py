@@ -23,8 +23,13 @@ from splitbrain.harness.check.timeline.intervals import (
 from splitbrain.harness.check.timeline.node_states import NodeState
 from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.core.events.cluster import NodeChanged
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.exits import ExitApart, ExitByOthers, UnexpectedExit
+from splitbrain.harness.core.events.load import Via
+from splitbrain.harness.core.events.node_names import get_nodes
+from splitbrain.harness.core.events.primaries import RoleAnswer
 from splitbrain.harness.core.op import OK
-from splitbrain.harness.core.util.node_labels import find_nodes_event
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.history import History
 
@@ -32,9 +37,7 @@ ANSWERED_WHILE_DOWN = "answered-while-down"
 ROLE_ANSWER = "role-answer"  # the event for a node that told its role before its heal had ended
 # These need a server's answer. Others, such as a read or a dequeue, may be served from what the client has fetched earlier.
 ROUND_TRIPS = ("write", "cas", "add", "append", "txn", "transfer", "enqueue", "send")
-EXIT_EVENTS = ("unexpected-exit", "exit-by-others", "exit-apart", "node-changed")
 HINT = "make the client connect to the endpoint that it is given and wait for each answer, and select the nodes that run the servers"
-Events = Sequence[Mapping[str, Any]]
 
 
 class Downtime(NamedTuple):
@@ -58,9 +61,10 @@ def check_dead_answers(history: History, context: CheckContext) -> dict[str, Ver
 def _check_downtimes(downtimes: Sequence[Downtime], history: History, context: CheckContext) -> dict[str, Verdict]:
     if not downtimes:
         return {}
-    entry_nodes: list[str] = next((event["nodes"] for event in context.events if event["event"] == "via"), [])
-    servers = find_nodes_event(context.events).get("serving") or context.nodes  # also those that were removed later
-    answer = _find_role_answer(downtimes, context.events) or _find_success(downtimes, history, entry_nodes or servers)
+    via = context.log.first(Via)
+    entry_nodes = via.nodes if via else []
+    servers = get_nodes(context.log).serving or context.nodes  # also those that were removed later
+    answer = _find_role_answer(downtimes, context.log) or _find_success(downtimes, history, entry_nodes or servers)
     if answer is None:
         return {}
     down, time = answer
@@ -78,7 +82,7 @@ def _list_downtimes(timeline: Timeline) -> Iterator[Downtime]:
         if period.node not in held:
             continue
         down = Downtime(period.node, held[period.node], period.start, period.end)
-        if not _may_have_restarted(down, fault, timeline.faults, timeline.events):
+        if not _may_have_restarted(down, fault, timeline.faults, timeline.log):
             yield down
 
 
@@ -94,7 +98,7 @@ def _list_held_nodes(heal: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
 
 def _may_have_restarted(down: Downtime, own: FaultInterval, faults: Sequence[FaultInterval], events: Events) -> bool:
     """Return True if the node exited or was taken down again meanwhile, so that it may have been up in between."""
-    exits = [event["time"] for event in events if event["event"] in EXIT_EVENTS and event.get("node") == down.node]
+    exits = [event.time for event in events.select(UnexpectedExit, ExitByOthers, ExitApart, NodeChanged) if event.node == down.node]
     others = [fault for fault in faults if fault is not own and fault.impact.silences]
     injections = [fault.start for fault in others if down.node in get_affected_nodes(fault.value)]
     return any(own.start <= time <= down.end for time in (*exits, *injections))
@@ -102,10 +106,10 @@ def _may_have_restarted(down: Downtime, own: FaultInterval, faults: Sequence[Fau
 
 def _find_role_answer(downtimes: Sequence[Downtime], events: Events) -> tuple[Downtime, int] | None:
     """Return the first role that a node told while it was down, as that downtime and the time of the answer."""
-    for event in events:
-        for down in downtimes if event["event"] == ROLE_ANSWER else ():
-            if down.node == event["node"] and down.start < event["asked"] and event["at"] < down.end:
-                return down, event["at"]
+    for event in events.select(RoleAnswer):
+        for down in downtimes:
+            if down.node == event.node and down.start < event.asked and event.at < down.end:
+                return down, event.at
     return None
 
 

@@ -7,12 +7,13 @@ named as a whole episode. Each of its injections has the episode's name in its v
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable
 from math import inf
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval
-from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.faults import EpisodeBegan
 
 
 class Play(NamedTuple):
@@ -37,9 +38,9 @@ def get_episode(fault: FaultInterval) -> str:
     return str(fault.value.get("episode") or "") if isinstance(fault.value, dict) else ""
 
 
-def list_plays(intervals: Iterable[FaultInterval], events: Sequence[Mapping[str, Any]]) -> list[Play]:
+def list_plays(intervals: Iterable[FaultInterval], events: Events) -> list[Play]:
     """Return the episodes that were played, in order. The run's events tell where one ends if the same comes again."""
-    beginnings = [event["time"] for event in events if event["event"] == EPISODE_EVENT]
+    beginnings = [event.time for event in events.select(EpisodeBegan)]
     plays: dict[tuple[int, str], Play] = {}
     for fault in intervals:
         if fault.in_place and (name := get_episode(fault)):

@@ -10,7 +10,9 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes, get_struck_nodes
-from splitbrain.harness.check.timeline.primary_polls import Events, Polls
+from splitbrain.harness.check.timeline.primary_polls import Polls
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.primaries import GroupFailover
 
 GROUP_FAILOVER_EVENT = "group-failover"  # {"leaders": group -> its new leader}, for the groups that the polls do not follow
 
@@ -69,4 +71,4 @@ def iter_deposed(polls: Polls, failovers: Sequence[Failover]) -> Iterator[frozen
 
 def read_group_failovers(events: Events) -> list[int]:
     """Return the time of each failover in the groups that the polls do not follow."""
-    return [event["time"] for event in events if event.get("event") == GROUP_FAILOVER_EVENT for _ in event["leaders"]]
+    return [event.time for event in events.select(GroupFailover) for _ in event.leaders]

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
-
-import msgspec
+from typing import NamedTuple
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval
 from splitbrain.harness.check.timeline.timeline import Timeline
-from splitbrain.harness.core.events.primaries import Inquiry
-from splitbrain.harness.core.protocols.failover_managers import AWAITED_EVENT
+from splitbrain.harness.core.events.primaries import FailoverAwaited, Inquiry
+from splitbrain.harness.core.events.run import Interrupted, RunLost
 
 ABSENT_STATES = ("down", "paused", "isolated")
-Events = Sequence[Mapping[str, Any]]
 
 
 class AnsweredFault(NamedTuple):
@@ -25,24 +21,22 @@ class AnsweredFault(NamedTuple):
     inquiry: Inquiry
 
 
-def list_missed_takeovers(timeline: Timeline, events: Events) -> list[AnsweredFault]:
+def list_missed_takeovers(timeline: Timeline) -> list[AnsweredFault]:
     """Return the faults that took the primary away for the whole wait, while no other node was seen to take its role."""
-    if any(event["event"] in ("interrupted", "lost") for event in events):  # the wait may have been cut short
+    if timeline.log.has(Interrupted, RunLost):  # the wait may have been cut short
         return []
-    return [answered for answered in _list_last_inquiries(timeline, events) if _lacks_primary(answered, timeline)]
+    return [answered for answered in _list_last_inquiries(timeline) if _lacks_primary(answered, timeline)]
 
 
-def _list_last_inquiries(timeline: Timeline, events: Events) -> list[AnsweredFault]:
+def _list_last_inquiries(timeline: Timeline) -> list[AnsweredFault]:
     faults = {fault.invoked: fault for fault in timeline.faults if fault.in_place and not fault.unverified}
     last = {}
-    for event in events:
-        if event["event"] != AWAITED_EVENT:
-            continue
-        inquiry = msgspec.convert(event, Inquiry)
+    for event in timeline.log.select(FailoverAwaited):
+        inquiry = event.inquiry
         if (fault := faults.get(inquiry.of)) is None:
             continue
         began, healed = fault.certain
-        if healed is not None and event["time"] <= healed:  # a later answer may describe the healed system
+        if healed is not None and event.time <= healed:  # a later answer may describe the healed system
             last[inquiry.of] = AnsweredFault(fault, began, healed, inquiry)
     return list(last.values())
 

@@ -11,9 +11,9 @@ from math import inf
 from typing import NamedTuple
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval, find_isolated, get_affected_nodes
-from splitbrain.harness.check.timeline.primary_polls import Events
-from splitbrain.harness.core.events.cluster import Change
-from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED
+from splitbrain.harness.core.events.cluster import Change, NodeChanged
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.recovery import Rejoined, Rejoining
 
 
 class NodeState(StrEnum):
@@ -58,18 +58,18 @@ class Absence(NamedTuple):
 def read_absences(events: Events) -> dict[int, dict[str, Absence]]:
     """Return injection -> node -> its absence. A primary that is deposed only after its fault is awaited again, and that wait counts."""
     absences: dict[int, dict[str, Absence]] = {}
-    for event in events:
-        kind = event.get("event")
-        if kind == "rejoining":
-            absences.setdefault(event["of"], {}).update({node: Absence(node, event["of"], event["time"]) for node in event["nodes"]})
-        elif kind == "rejoined":
-            by_node = absences.setdefault(event["of"], {})
-            awaited = by_node.get(event["node"], Absence(event["node"], event["of"], event["time"]))
-            by_node[event["node"]] = awaited._replace(rejoined=event["time"])
-        elif kind == NODE_CHANGED and event["change"] == Change.REMOVED:
-            for by_node in absences.values():
-                if (absence := by_node.get(event["node"])) is not None and absence.end == inf:
-                    by_node[event["node"]] = absence._replace(removed=event["time"])
+    for event in events.select(Rejoining, Rejoined, NodeChanged):
+        match event:
+            case Rejoining():
+                absences.setdefault(event.of, {}).update({node: Absence(node, event.of, event.time) for node in event.nodes})
+            case Rejoined():
+                by_node = absences.setdefault(event.of, {})
+                awaited = by_node.get(event.node, Absence(event.node, event.of, event.time))
+                by_node[event.node] = awaited._replace(rejoined=event.time)
+            case NodeChanged(change=Change.REMOVED):
+                for by_node in absences.values():
+                    if (absence := by_node.get(event.node)) is not None and absence.end == inf:
+                        by_node[event.node] = absence._replace(removed=event.time)
     return absences
 
 

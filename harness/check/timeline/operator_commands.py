@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval
+from splitbrain.harness.core.events.faults import IdleLine
 
 COMMAND = "command"
 
@@ -37,16 +38,16 @@ def list_commands(intervals: Sequence[FaultInterval]) -> list[dict[str, Any]]:
     return commands
 
 
-def explain_untested_commands(commands: Sequence[Mapping[str, Any]], idle_events: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+def explain_untested_commands(commands: Sequence[Mapping[str, Any]], idle_lines: Sequence[IdleLine]) -> Iterator[str]:
     """Yield a reason for each command that was not tested, because it never succeeded or never began.
 
-    `commands` comes from `list_commands`. The second argument has the `idle-line` events, one for each schedule line that never began.
+    `commands` comes from `list_commands`.
     """
     succeeded_lines = {command["line"] for command in commands if command["ok"]}
     for command in {command["line"]: command for command in commands if command["line"] not in succeeded_lines}.values():
         yield f"{format_command_name(command)} did not succeed ({command['why'] or 'for an unknown reason'}): the run did not test it"
-    never_tried = [event for event in idle_events if event.get("fault") == COMMAND and not event.get("skipped")]
-    yield from (f"{event.get('says')}: the run did not test it" for event in never_tried)
+    never_tried = [idle for idle in idle_lines if idle.fault == COMMAND and not idle.skipped]
+    yield from (f"{idle.says}: the run did not test it" for idle in never_tried)
 
 
 def format_command_name(command: Mapping[str, Any]) -> str:

@@ -10,10 +10,14 @@ therefore been there from the start. Example: n1 at 0.0 s, and n1 and n3 at 0.5 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from math import inf
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.load import Shards
+from splitbrain.harness.core.events.primaries import GroupsFound, PrimaryChanged, TermBegan, TermEnded
+from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.verdict import Primaries
 
 # Its fields are `primaries`, `before`, `unseen_s` and, unless an earlier release stored it, `before_faults`.
@@ -22,7 +26,6 @@ TERM_BEGAN, TERM_ENDED = "term-began", "term-ended"  # events with `node` and `a
 GROUPS_EVENT = "leader-groups"  # {"followed", "count"}: the polls are about this one of several groups
 FIRST_POLLS_NS = 5_000_000_000  # time for two polls that time out, and the next one
 MAX_POLL_GAP_S = 2.0  # a longer gap between two observations of a primary is more than a polling interval
-Events = Sequence[Mapping[str, Any]]
 
 
 class Poll(NamedTuple):
@@ -66,7 +69,7 @@ class Polls:
     def __init__(self, events: Events) -> None:
         self._fault_phase = _find_fault_phase(events)
         self._shard_of = _read_shards(events)
-        self.has_groups = any(event.get("event") in (GROUPS_EVENT, "shards") for event in events)
+        self.has_groups = events.has(GroupsFound, Shards)
         self.claims = _read_claims(events)
         recorded = _read_polls(events, self._fault_phase)
         self.usual = self._find_usual(recorded) if recorded else frozenset[str]()
@@ -158,36 +161,36 @@ class Polls:
 
 def _find_fault_phase(events: Events) -> float:
     """Return when the fault phase began. A record without any phases has no time before it."""
-    starts = {event["phase"]: event.get("time", 0) for event in events if event.get("event") == "phase"}
+    starts = {event.phase: event.time for event in events.select(PhaseBegan)}
     return float(starts.get("fault", inf if starts else -inf))
 
 
 def _read_polls(events: Events, fault_phase: float) -> list[Poll]:
     polls = []
-    for event in events:
-        if event.get("event") == PRIMARY_CHANGED:
-            time, primaries, before = event.get("time", 0), frozenset(event["primaries"]), frozenset(event.get("before", ()))
-            polls.append(Poll(time, primaries, before, event.get("unseen_s", 0), event.get("before_faults", time <= fault_phase)))
+    for event in events.select(PrimaryChanged):
+        is_before_faults = event.time <= fault_phase if event.before_faults is None else event.before_faults
+        polls.append(Poll(event.time, frozenset(event.primaries), frozenset(event.before), event.unseen_s, is_before_faults))
     return polls
 
 
 def _read_claims(events: Events) -> list[Claim]:
     claims = []
     starts: dict[str, int] = {}
-    for event in events:
-        if event.get("event") == TERM_BEGAN:
-            starts[event["node"]] = event["at"]
-        elif event.get("event") == TERM_ENDED and event["node"] in starts:
-            claims.append(Claim(Term(event["node"], starts.pop(event["node"]), event["at"]), event["last_seen"]))
+    for event in events.select(TermBegan, TermEnded):
+        match event:
+            case TermBegan():
+                starts[event.node] = event.at
+            case TermEnded() if event.node in starts:
+                claims.append(Claim(Term(event.node, starts.pop(event.node), event.at), event.last_seen))
     return [*claims, *(Claim(Term(node, start, None), inf) for node, start in starts.items())]
 
 
 def _read_shards(events: Events) -> dict[str, int]:
     """Return node -> the number of its shard; {} unless each node has one shard, and the polls cover them all."""
-    if any(event.get("event") == GROUPS_EVENT for event in events):
+    recorded = events.first(Shards)
+    if recorded is None or events.has(GroupsFound):
         return {}
-    shards = next((event.get("shards", ()) for event in events if event.get("event") == "shards"), ())
-    places = [(node, number) for number, shard in enumerate(shards) for node in shard["nodes"]]
+    places = [(node, number) for number, shard in enumerate(recorded.shards) for node in shard.nodes]
     return dict(places) if len(dict(places)) == len(places) else {}
 
 

@@ -7,10 +7,9 @@ the answers that depend on it. Times are in ns since the start of the run.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence, Sized
 from contextlib import suppress
 from functools import cached_property
-from typing import Any
 
 from splitbrain.harness.check.timeline.downtimes import find_downtimes
 from splitbrain.harness.check.timeline.episodes import Play, list_plays
@@ -20,8 +19,8 @@ from splitbrain.harness.check.timeline.node_states import Absence, NodeState, St
 from splitbrain.harness.check.timeline.primary_polls import Polls, Term
 from splitbrain.harness.check.timeline.primary_terms import find_primary_terms, list_primaries_at
 from splitbrain.harness.check.timeline.windows import Suspect, list_suspects
-from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.util.node_labels import find_nodes_event
+from splitbrain.harness.core.events.cluster import Nodes
+from splitbrain.harness.core.events.collection import AnyEvents, Events
 from splitbrain.harness.core.verdict import Downtime, Primaries
 from splitbrain.harness.history.history import History
 
@@ -29,27 +28,24 @@ from splitbrain.harness.history.history import History
 class Timeline:
     """The faults, the primaries and the nodes' states of a run. `nodes` stands in if the events name none, as for a history file."""
 
-    def __init__(self, history: History, events: Sequence[Mapping[str, Any]] = (), nodes: Sequence[str] = ()) -> None:
-        self.history, self.events = history, events
-        self._event_count = len(events)
-        nodes_event = find_nodes_event(events)
-        self.roles: Mapping[str, str] = nodes_event.get("roles") or dict.fromkeys(nodes_event.get("nodes", nodes), "")
-        self.serving: Collection[str] = nodes_event.get("serving", ())
+    def __init__(self, history: History, events: AnyEvents = (), nodes: Sequence[str] = ()) -> None:
+        self.history, self.log = history, Events.of(events)
+        self.events = self.log.for_users()
+        self._given_events, self._event_count = events, len(self.log)
+        recorded = self.log.last(Nodes) or Nodes(list(nodes))
+        self.roles: Mapping[str, str] = recorded.roles or dict.fromkeys(recorded.nodes, "")
+        self.serving: Collection[str] = recorded.serving
 
-    def is_built_from(self, history: History, events: Sequence[Mapping[str, Any]]) -> bool:
+    def is_built_from(self, history: History, events: Sized) -> bool:
         """Return whether it describes this very history and these events, and no event has been added since."""
-        return history is self.history and events is self.events and len(events) == self._event_count
+        are_same = events is self._given_events or events is self.events
+        return history is self.history and are_same and len(events) == self._event_count
 
     def warm(self) -> None:
         """Compute the parts before the checkers are forked, so that they share them."""
         for part in ("faults", "terms", "failovers", "states", "suspects"):
             with suppress(Exception):  # whoever needs that part gets the error again, and reports it
                 getattr(self, part)
-
-    @cached_property
-    def log(self) -> Events:
-        """The events as typed records."""
-        return Events.of(self.events)
 
     @property
     def node_count(self) -> int:
@@ -64,7 +60,7 @@ class Timeline:
     @cached_property
     def plays(self) -> list[Play]:
         """The episodes that were played, in order."""
-        return list_plays(self.faults, self.events)
+        return list_plays(self.faults, self.log)
 
     @cached_property
     def all_down(self) -> list[Downtime]:
@@ -83,7 +79,7 @@ class Timeline:
     @cached_property
     def polls(self) -> Polls:
         """What the polls for the primaries saw."""
-        return Polls(self.events)
+        return Polls(self.log)
 
     @cached_property
     def terms(self) -> list[Term]:
@@ -98,7 +94,7 @@ class Timeline:
     @cached_property
     def failover_times(self) -> list[int]:
         """The times of `failovers`, and of those in groups that the polls do not follow; ascending."""
-        return sorted([*(failover.time for failover in self.failovers), *read_group_failovers(self.events)])
+        return sorted([*(failover.time for failover in self.failovers), *read_group_failovers(self.log)])
 
     @cached_property
     def overlaps(self) -> list[Primaries]:
@@ -130,7 +126,7 @@ class Timeline:
     @cached_property
     def absences(self) -> dict[int, dict[str, Absence]]:
         """Injection -> node -> the wait for it after that fault was lifted."""
-        return read_absences(self.events)
+        return read_absences(self.log)
 
     @cached_property
     def states(self) -> list[StatePeriod]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, TypeVar, overload
 
-from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.base import Damaged, Event
 from splitbrain.harness.core.events.codec import StoredEvent, decode_event, encode_event, get_fields
 from splitbrain.harness.core.events.run import PhaseBegan, Started
 
@@ -100,6 +100,10 @@ class Events:
     def has(self, *kinds: type[Event]) -> bool:
         """Return whether there is an event of any of these kinds."""
         return any(issubclass(kind, kinds) for kind in list(self._by_kind))
+
+    def has_damaged(self, kind: type[Event]) -> bool:
+        """Return whether an event has the tag of this kind, but does not fit it."""
+        return any(event.kind == kind.__struct_config__.tag for event in self.select(Damaged))
 
     def _find(self, kinds: tuple[type[Event], ...]) -> list[Any]:
         present = [kind for kind in list(self._by_kind) if issubclass(kind, kinds)]  # a copy, since another thread may add a kind

@@ -19,3 +19,8 @@ def read_node_labels(events: AnyEvents) -> dict[str, str]:
     events = Events.of(events)
     nodes = events.last(Nodes)
     return dict(nodes.labels) if nodes else {}
+
+
+def get_nodes(events: Events) -> Nodes:
+    """Return the last record of the nodes, which covers all that the run has had; an empty one if there is none."""
+    return events.last(Nodes) or Nodes([])

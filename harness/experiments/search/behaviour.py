@@ -166,7 +166,7 @@ def _extract_primary_features(events: Events) -> Iterator[TimedFeature]:
     """Yield the recent sequence of primaries at each change. Nodes are numbered by first appearance, as in 1 > 1+2 > 2."""
     numbers: dict[str, int] = {}
     steps = []
-    for poll in Polls(events.for_users()).seen:
+    for poll in Polls(events).seen:
         steps.append("+".join(map(str, sorted(numbers.setdefault(node, len(numbers) + 1) for node in sorted(poll.primaries)))))
         yield f"primaries {' > '.join(steps[-4:])}", poll.time
 

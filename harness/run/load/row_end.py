@@ -46,7 +46,7 @@ class RowEnd:
 
     async def _await_one_primary(self, healed_ns: int) -> bool:
         """Return whether each role has at most one claimant in the end."""
-        primaries, polls = self._system.primaries, Polls(self._events.seen)
+        primaries, polls = self._system.primaries, Polls(self._events.log)
         contenders = polls.list_contenders(primaries.claims.get_ranks())
         if not contenders:
             return True
@@ -76,7 +76,7 @@ class RowEnd:
             return
         prompt = list_prompt_nodes(earlier["held"], (self._find_phase("healthy") or 0) / SECOND)
         # A primary is not delayed on purpose, but may have failed before any comparison saw its data.
-        primaries = {claim.term.node for claim in Polls(self._events.seen).claims}
+        primaries = {claim.term.node for claim in Polls(self._events.log).claims}
         followers = (prompt | primaries) - unrecovered
         accesses = [access(node.name) for node in cluster.nodes if node.name in followers]
         monitor = ConvergenceMonitor(target, accesses, self._prefix, self._events.now)

@@ -15,7 +15,9 @@ from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.disks_folders import get_target, list_tmpfs_points
 from splitbrain.harness.clusters.docker.copies.networks import count_replicas
 from splitbrain.harness.clusters.docker.launches import LAUNCHES_EVENT
+from splitbrain.harness.core.events import collection
 from splitbrain.harness.core.events.projects import ServiceLaunch
+from splitbrain.harness.core.events.subject import Subject
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.writers import FixWriter, list_writers
 
@@ -57,7 +59,7 @@ class Storage:
     def __init__(self, runs: Iterable[Events]) -> None:
         self.containers: dict[str, int] = {}
         self.named_by_host: set[str] = set()
-        self.subjects: list[Mapping[str, Any]] = []
+        self.subjects: list[Subject] = []
         self.launches: dict[str, ServiceLaunch] = {}
         self._added: dict[str, Mapping[str, Sequence[str]]] = {}  # the volumes that only the copy has, with the folders guessed for them
         self._observed: dict[str, set[str]] = {}
@@ -72,7 +74,7 @@ class Storage:
         self.launches |= {launch.service: launch for launch in launches}
         self._added |= events.get("copy", {}).get("added_volumes", {})
         subject = events.get("subject", {})
-        self.subjects.append(subject)
+        self.subjects += collection.Events(events.values()).select(Subject)
         self.named_by_host.update(subject.get("named_by_host", ()))
         for service, folders in subject.get("data_folders", {}).items():
             if service not in subject["with_data"]:

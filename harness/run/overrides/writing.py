@@ -13,6 +13,7 @@ import msgspec
 
 from splitbrain.harness.check.remedies.fixes import list_companions
 from splitbrain.harness.check.remedies.restart_policies import explain_unsafe_policy
+from splitbrain.harness.core.events import collection
 from splitbrain.harness.core.fixes import Change, Fix, Override
 from splitbrain.harness.core.masking import MASK
 from splitbrain.harness.core.protocols.applying import APPLY
@@ -88,7 +89,7 @@ def _check_policy(change: Change, runs: Sequence[Events], written: Sequence[Edit
     """Raise Unwritable for a restart policy with which a crash would lose more data than before."""
     if not _is_policy(change):
         return
-    if why := explain_unsafe_policy(change, [list(run.values()) for run in runs], [fix.action for fix in written]):
+    if why := explain_unsafe_policy(change, [collection.Events(run.values()) for run in runs], [fix.action for fix in written]):
         raise Unwritable(why)
 
 
@@ -105,7 +106,7 @@ def _list_fixes(parts: Sequence[Results]) -> Iterator[tuple[Fix, Events]]:
         events = read_events(Path(part.path, "events.jsonl"))
         by_name = {event["event"]: event for event in events}
         services = {node: launch.service for node, launch in read_launches(by_name).items()}
-        for fix in (*part.fixes, *list_companions(part.fixes, events), *part.cures):
+        for fix in (*part.fixes, *list_companions(part.fixes, collection.Events(events)), *part.cures):
             key = (fix.action, fix.change, fix.options, {services.get(node) for node in fix.nodes})
             if key not in seen:
                 seen.append(key)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.check.rules.tracing_harm import find_refused_sudo
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.points import MIN_PLACES_LIMIT_S, PLACES, TRACED_START_FAILED
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
@@ -57,7 +58,7 @@ def explain_default_without_places(plan: Plan) -> str:
     return ""
 
 
-def check_traced_start(logs: Path, events: Sequence[Mapping[str, Any]]) -> None:
+def check_traced_start(logs: Path, events: Events) -> None:
     """Raise SetupError if tracing has broken a step of an entry script, which may have gone on without it."""
     if problem := find_refused_sudo(logs, events):
         raise SetupError(problem)

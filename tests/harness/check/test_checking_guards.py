@@ -18,6 +18,7 @@ from splitbrain.harness.check.jobs.checker_options import make_checker
 from splitbrain.harness.check.rules import nothing_observed
 from splitbrain.harness.core import registry
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.run import Proved
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Reason, Verdict
@@ -190,12 +191,13 @@ def test_a_step_that_fails_to_explain_a_verdict_becomes_a_note(bench, step, name
     assert (results.valid, results.incomplete, results.notes) == (valid, [note], [note])
 
 
-def test_damaged_events_and_a_missing_plan_become_notes(bench):
+def test_a_missing_plan_becomes_notes_and_a_damaged_event_fails_no_explanation(bench):
     bench.plan = None
-    results = bench.check_run({"event": "proved"})
+    results = bench.check_run({"event": "proved", "type": 1})
+    assert bench.case.context.log.has_damaged(Proved)
     assert results.valid is True
     assert [note.partition(" failed: ")[0] for note in results.incomplete] == [
-        f"the explanation is incomplete: the {what}" for what in ("summary of the events", "summary of the settings", "advice on failovers")
+        f"the explanation is incomplete: the {what}" for what in ("summary of the settings", "advice on failovers")
     ]
 
 
@@ -203,7 +205,7 @@ def test_damaged_events_and_a_missing_plan_become_notes(bench):
 def test_each_explaining_step_gets_the_case_and_its_results(bench, consistency):
     request, verdict, steps = CheckRequest(consistency=consistency), lose(), bench.steps
     results = bench.check_run({"event": "start"}, verdict=verdict, request=request, guessed="set")
-    case, history, events = bench.case, bench.case.history, bench.case.context.events
+    case, history, events = bench.case, bench.case.history, bench.case.context.log
     steps.annotate_assumptions.assert_called_once_with(case, request, {"set": verdict}, make_checker)
     steps.add_user_rules.assert_called_once_with(results, {"set": ANY}, {"set": verdict}, asked=bool(consistency))
     steps.add_user_reports.assert_called_once_with(results, {"set": ANY})
@@ -224,14 +226,15 @@ def test_each_explaining_step_gets_the_case_and_its_results(bench, consistency):
 def test_the_first_event_of_each_kind_describes_a_run(bench, monkeypatch):
     monkeypatch.setattr(run_settings, "read_node_labels", lambda events: {"n1": f"{len(events)} events"})
     monkeypatch.setattr(run_settings, "read_services", lambda events: {"db": f"{len(events)} events"})
+    wait = {"how": "reads", "waited_s": 3, "limit_s": 9, "ended": "in-sync"}
     results = bench.check_run(
-        {"event": "convergence", "seconds": 1},
-        {"event": "convergence", "seconds": 2},
-        {"event": "final-reads", "attempts": 3},
+        {"event": "convergence", "keys": 1},
+        {"event": "convergence", "keys": 2},
+        {"event": "final-reads", **wait},
         {"event": "versions", "nodes": {"n1": "7.2"}},
         {"event": "proved", "type": "lost"},
     )
-    assert (results.convergence, results.final_reads, results.versions) == ({"seconds": 1}, {"attempts": 3}, {"n1": "7.2"})
+    assert (results.convergence, results.final_reads, results.versions) == ({"keys": 1}, wait, {"n1": "7.2"})
     assert (results.nodes, results.services) == ({"n1": "5 events"}, {"db": "5 events"})
     assert (results.notes, bench.steps.match_known_finding.called) == (["the run stopped at its first violation: lost"], False)
     assert bench.check_run().versions == {}
@@ -243,14 +246,14 @@ def test_the_first_event_of_each_kind_describes_a_run(bench, monkeypatch):
         ({}, [], {}),
         ({}, [{"event": "nodes", "nodes": ["n1", "n2"]}], {}),
         ({}, [{"event": "nodes", "nodes": ["n1", "n2", "n3"]}], {"nodes": 3, "serving": 2}),
-        ({}, [{"event": "shards"}], {"sharded": True}),
+        ({}, [{"event": "shards", "shards": []}], {"sharded": True}),
         ({}, [{"event": "other-workloads", "names": ["bank"]}], {"other_workloads": ["bank"]}),
         ({"via": "proxy"}, [], {"via": "proxy"}),
         ({"promised": "strong"}, [], {"promised": "strong"}),
         ({"promised": "strong"}, [{"event": "promised", "model": model} for model in "abc"], {"promised": "c"}),
-        ({"promised": "strong"}, [{"event": "promised"}], {}),
-        ({}, [{"event": "overrides", "settings": {"fsync": "off"}}], {"overrides": {"fsync": "off"}}),
-        ({}, [{"event": "overrides", "settings": {}, "own": {"fsync": "on"}}], {"overrides": {}, "own": {"fsync": "on"}}),
+        ({"promised": "strong"}, [{"event": "promised", "model": ""}], {}),
+        ({}, [{"event": "overrides", "settings": ["fsync=off"]}], {"overrides": ["fsync=off"]}),
+        ({}, [{"event": "overrides", "settings": [], "own": ["fsync=on"]}], {"overrides": [], "own": ["fsync=on"]}),
         ({"consistency": "causal"}, [], {"consistency": "causal"}),
         ({"target": "mine.py:Store"}, [], {"target": "named"}),
     ],

@@ -2,15 +2,16 @@
 
 from pathlib import Path
 
-import msgspec
 import pytest
 import yaml
 
 from splitbrain.harness.check.remedies.volumes import add_volume_fixes, list_volume_fixes
 from splitbrain.harness.clusters.docker.copies.backings import add_borrowed, list_backings
 from splitbrain.harness.core.erasure import read_erasure
-from splitbrain.harness.core.events.projects import Backing, ProjectStorage, ServiceStorage
-from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN
+from splitbrain.harness.core.events.cluster import Nodes
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.projects import Backing, ProjectDown, ProjectStorage, ServiceStorage
+from splitbrain.harness.core.events.subject import Subject
 from splitbrain.harness.core.verdict import AtEnd
 from splitbrain.harness.store.results import Results
 from testkit.harness.copies import write_compose
@@ -28,13 +29,8 @@ def describe(mounts, **fields):
 def take_down(**services):
     """Return the erasure and the events. The services whose names begin with "db" serve the clients."""
     roles = {f"n{number}": name for number, name in enumerate(services, 1)}
-    nodes = {
-        "event": "nodes",
-        "nodes": list(roles),
-        "roles": roles,
-        "serving": [node for node, name in roles.items() if name.startswith("db")],
-    }
-    events = [nodes, {"event": PROJECT_DOWN, **msgspec.to_builtins(ProjectStorage(services))}]
+    serving = [node for node, name in roles.items() if name.startswith("db")]
+    events = Events([Nodes(list(roles), roles, serving=serving), ProjectDown(ProjectStorage(services))])
     return read_erasure(events), events
 
 
@@ -115,7 +111,7 @@ def test_no_advised_volume_hides_the_files_of_later_images(facts, point, is_writ
 )
 def test_a_new_host_name_explains_the_failure_although_the_volume_is_kept(folders, outcome):
     _, events = take_down(db=describe({DATA: NAMED}))
-    events.append({"event": "subject", "named_by_host": ["db"], "host_named_folders": folders})
+    events = Events([*events, Subject(named_by_host=["db"], host_named_folders=folders)])
     results = Results(schema=1, path="", valid=False, **outcome)
     add_volume_fixes(events, results)
     (fix,) = results.fixes

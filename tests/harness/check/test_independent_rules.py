@@ -30,7 +30,7 @@ EVENTS = [
     {"event": TRACED},
     {"event": "figures", "node": "n1", "figures": {"explains_loss": True, "warning": "evicted keys"}},
     {"event": "node-changed", "node": "n1", "took_s": 0, "change": "removed", "basis": "none", "says": "n1 was removed"},
-    {"event": "data-discarded", "says": "n1 lost its emptyDir"},
+    {"event": "data-discarded", "node": "n1", "says": "n1 lost its emptyDir"},
     {"event": RECREATION_DOUBT, "says": "a job failed"},
     {"event": "change-doubt", "says": "a step needs a terminal"},
     {"event": "gaps", "services": [{"name": "search", "why": "it has no target", "gap": "store"}]},

@@ -17,6 +17,7 @@ from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.clusters.replicas.differences import find_differences
 from splitbrain.harness.core import followers
 from splitbrain.harness.core.errors import Definite, NotLeader, SetupError, UsageError
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.node_roles import list_controllers
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
@@ -31,7 +32,7 @@ from splitbrain.harness.run.clients.leader_routes import FollowerRefusals
 from splitbrain.harness.run.watchers.active_faults import ActiveFaults
 from splitbrain.harness.run.watchers.primary_watcher import PrimaryWatcher
 from splitbrain.harness.store.admission import Admission
-from splitbrain.harness.store.events import EventLog, read_events
+from splitbrain.harness.store.events import EventLog, load_events, read_events
 from splitbrain.nemeses.schedule.driver import ScheduleDriver
 from splitbrain.nemeses.schedule.node_selectors import resolve_selector
 from splitbrain.targets.program.client import parse_answer
@@ -172,7 +173,7 @@ def test_the_leaders_final_read_decides_and_writers_move_there(tmp_path, error, 
         tmp_path, make_leader_only(error), LaggingDatabase(0, lost), consistency="linearizable", time_limit=0.5
     )
     history = read_history(tmp_path / "history.jsonl")
-    context = CheckContext(nodes=NAMES, phases=extract_phases(read_events(tmp_path / "events.jsonl")))
+    context = CheckContext(nodes=NAMES, phases=extract_phases(load_events(tmp_path / "events.jsonl")))
     assert verdict.valid is (not lost) and wait is None and not nodes_without_final("read", 1, history, context)
     writers = {op.process for op in history.ops if op.f == "add" and op.type == "ok"}
     assert writers & {4, 5} and not writers & {1, 2}
@@ -244,7 +245,7 @@ def test_each_written_key_needs_its_leaders_final_read(errors, valid):
         {"event": "leader-reads", "time": 0},
         *({"event": "phase", "phase": name, "time": at} for name, at in [("final", 2), ("end", 9)]),
     ]
-    context = CheckContext(nodes=NAMES[:2], events=events, phases=extract_phases(events), is_run=True)
+    context = CheckContext(nodes=NAMES[:2], events=events, phases=extract_phases(Events(events)), is_run=True)
     assert SetFull(mode="keys").check(History([Op(at, at, 0, *row) for at, row in enumerate(rows)]), context).valid == valid
 
 

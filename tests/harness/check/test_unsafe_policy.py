@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from splitbrain.harness.check.remedies.restart_policies import explain_unsafe_policy
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.fixes import RISKS_EVENT, Change, FoundRisk, RecordedRisks
 from splitbrain.harness.core.restarts import RESTART_PROGRAM
 from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
@@ -30,4 +31,4 @@ def record(nodes=("n1", "n2"), cache=""):
 )
 def test_a_restart_policy_needs_durable_writes(events, service, written, is_refused):
     change = Change(RESTART_PROGRAM, (f"{service}=unless-stopped",))
-    assert bool(explain_unsafe_policy(change, [events], written)) is is_refused
+    assert bool(explain_unsafe_policy(change, [Events(events)], written)) is is_refused

@@ -17,6 +17,7 @@ from splitbrain.harness.clusters.docker.attach import PROJECT, _in_project
 from splitbrain.harness.clusters.docker.copies.events import CONFIG_FILES, ENV_FILES, WORKING_DIR, describe_origin
 from splitbrain.harness.clusters.docker.engine import RUN
 from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.run.preparation.project_selection import select_project
 from splitbrain.harness.run.preparation.run_commands import format_look_command, list_project_options
 from splitbrain.harness.store.plan import Plan, read_plan, write_plan
@@ -247,7 +248,7 @@ def test_the_command_for_a_copy_has_what_the_original_was_started_with(parse, fi
     labels = {CONFIG_FILES: file.format(os.getcwd()), ENV_FILES: env_file.format(os.getcwd()), WORKING_DIR: os.path.abspath(folder)}
     results = make_error_results("", "")
     results.coverage = {"faults": {"kill": {"withheld": "it has data"}}}
-    add_copy_facts(results, Plan("redis", compose="shop"), [{"event": "compose-files", **describe_origin(labels)}])
+    add_copy_facts(results, Plan("redis", compose="shop"), Events([{"event": "compose-files", **describe_origin(labels)}]))
     source = parse(results.tested["copy_command"].removeprefix("splitbrain")).copy_source
     assert [*source.files, *source.env_files, source.folder] == list(map(os.path.abspath, labels.values()))
 

@@ -4,6 +4,10 @@ import re
 
 import splitbrain as sb
 from splitbrain.harness.check.explanations.copies import describe_data_without_volume
+from splitbrain.harness.core.events.cluster import Nodes
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.projects import CopyAttached
+from splitbrain.harness.core.events.subject import Subject
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.report.kinds import make_report
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun
@@ -55,9 +59,9 @@ def test_the_steps_of_a_fault_do_not_stretch_its_row_on_the_page(tmp_path):
 
 
 def test_only_a_service_with_data_is_said_to_lack_a_volume():
-    copy = {"event": "copy", "added_volumes": {name: {"/tmp": ["/tmp/nats"]} for name in ("streams", "router")}}
-    nodes = {"event": "nodes", "nodes": ["n1", "n2"], "roles": {"n1": "streams", "n2": "router"}}
-    (warning,) = describe_data_without_volume([copy, nodes, {"event": "subject", "with_data": ["streams"]}])
+    copy = CopyAttached("a1", added_volumes={name: {"/tmp": ["/tmp/nats"]} for name in ("streams", "router")})
+    nodes = Nodes(["n1", "n2"], roles={"n1": "streams", "n2": "router"})
+    (warning,) = describe_data_without_volume(Events([copy, nodes, Subject(with_data=["streams"])]))
     assert "streams" in warning and "router" not in warning
 
 

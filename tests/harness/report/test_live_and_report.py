@@ -8,6 +8,7 @@ from rich.console import Console
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import Case, build_run_context
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import History
@@ -24,7 +25,7 @@ S = 1_000_000_000
 def read_case_of(folder):
     """Return the case of a run folder that has only a history and events."""
     events = read_events(folder / "events.jsonl")
-    return Case(str(folder), read_history(folder / "history.jsonl"), [], build_run_context(False, events, [], [], ""))
+    return Case(str(folder), read_history(folder / "history.jsonl"), [], build_run_context(False, Events.of(events), [], [], ""))
 
 
 def render_text(view):

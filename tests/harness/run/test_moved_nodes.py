@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from splitbrain.harness.check.remedies.addresses import select_address_fixes
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.failures.layout import Layout
 from splitbrain.harness.core.protocols.addresses import Move
@@ -57,7 +58,7 @@ async def test_a_proxy_that_keeps_the_old_address_has_not_recovered(follow):
     events, _ = await follow(n3=1000)
     (lost,) = [event for event in events if event["event"] == "not-recovered"]
     assert (lost["node"], lost["waited_s"]) == ("n3", PROXY_LIMIT_S)
-    (fix,) = select_address_fixes(events, ["not-recovered"], has_other_fix=False)
+    (fix,) = select_address_fixes(Events.of(events), ["not-recovered"], has_other_fix=False)
     assert fix.says == "n1 moved from 10.0.0.2 to 10.0.0.9, but n3 still connects to the old address"
     assert "`resolvers`" in fix.action
 
@@ -73,8 +74,8 @@ async def test_other_callers_fail_nothing_but_explain_a_failure(follow):
     events, waited_s = await follow(n2=1000, n4=1000)
     assert [event["event"] for event in events] == ["moved", "untested"]
     assert waited_s < 10
-    assert select_address_fixes(events, ["lost-write"], has_other_fix=False) == []
-    of_sentinel, of_service = select_address_fixes(events, ["two-primaries"], has_other_fix=False)
+    assert select_address_fixes(Events.of(events), ["lost-write"], has_other_fix=False) == []
+    of_sentinel, of_service = select_address_fixes(Events.of(events), ["two-primaries"], has_other_fix=False)
     assert "n2 still connects" in of_sentinel.says and "resolve-hostnames" in of_sentinel.action
     assert "n4 still connects" in of_service.says
 

@@ -100,7 +100,7 @@ def test_lines_without_time_are_skipped_and_reading_is_bounded(tmp_path):
     start = {"event": "start", "time": 0, "wall_ns": 12 * 3600 * S}
     assert [line.text for line in ServiceLines(tmp_path, [start]).between(2 * S, 9 * S)] == ["two", "three", "four"]
     # in a run of a day or more, times of day are ambiguous
-    assert not list(ServiceLines(tmp_path, [start, {"event": "phase", "time": 86400 * S}]).between(0, 9 * S))
+    assert not list(ServiceLines(tmp_path, [start, {"event": "phase", "phase": "end", "time": 86400 * S}]).between(0, 9 * S))
     assert not list(ServiceLines(tmp_path, []).between(0, 9 * S))
     lines = ServiceLines(tmp_path, [start])
     lines._budgets = dict.fromkeys(lines._budgets, 20)

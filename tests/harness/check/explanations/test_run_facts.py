@@ -7,6 +7,7 @@ import pytest
 from splitbrain.harness.check.checking import check_run
 from splitbrain.harness.check.explanations.run_facts import add_run_facts
 from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Example
 from splitbrain.harness.report.summary import build_summary_parts
 from splitbrain.harness.run.planning.setup import set_up
@@ -36,8 +37,8 @@ def test_defect_that_the_target_saw_is_in_the_results(tmp_path):
     [
         ({}, {"event": "primary-changed", "before": [], "primaries": ["n1"]}, False),
         ({}, {"event": "primary-changed", "before": ["n2"], "primaries": ["n1"]}, True),
-        ({}, {"event": "unexpected-exit"}, True),
-        ({}, {"event": "exit-by-others"}, True),
+        ({}, {"event": "unexpected-exit", "node": "n1"}, True),
+        ({}, {"event": "exit-by-others", "node": "n1"}, True),
         ({}, {"event": "overrides"}, True),
         ({"tested": {"urls": ["postgres://db"]}}, {"event": "start"}, True),
         ({"coverage": {"faults": {"kill": {}}}}, {"event": "start"}, True),
@@ -50,7 +51,7 @@ async def test_waived_durability_is_no_excuse_in_an_undisturbed_run(tmp_path, fi
     events, results = [{"time": 0, **event}], Results(1, "x", False, **{"coverage": {"faults": {}}, **fields})
     setup = set_up(Plan("opensearch", workload="register", target_options={"durability": "async"}))
     await update_promise(setup, None, lambda kind, fields: events.append({"event": kind, "time": 0, **fields}))
-    add_run_facts(results, events, tmp_path)
+    add_run_facts(results, Events(events), tmp_path)
     assert ["-o durability=request" in text for text in results.warnings] == [True] * warned
 
 

@@ -40,7 +40,7 @@ def add_event(folder, event):
     [
         {"event": "stray-load", "address": "elsewhere", "writes": 3},
         {"event": "figures", "node": "n1", "figures": {"explains_loss": True, "warning": "evicted keys"}},
-        {"event": "data-discarded", "says": "n1 lost its emptyDir"},
+        {"event": "data-discarded", "node": "n1", "says": "n1 lost its emptyDir"},
         {"event": RECREATION_DOUBT, "says": "a job failed"},
     ],
     ids=lambda event: event["event"],

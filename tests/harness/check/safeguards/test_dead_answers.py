@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.check.safeguards.dead_answers import ROLE_ANSWER, check_dead_answers
+from splitbrain.harness.check.safeguards.dead_answers import check_dead_answers
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 
@@ -28,7 +28,7 @@ def is_denied(kind, down, request=(30, 40), f="add", outcome="ok", stayed=True, 
 
 
 def tell_role(node, asked=30, at=40):
-    return {"event": ROLE_ANSWER, "node": node, "asked": asked, "at": at}
+    return {"event": "role-answer", "node": node, "asked": asked, "at": at}
 
 
 DENIED = {

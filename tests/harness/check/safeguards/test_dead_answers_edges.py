@@ -1,7 +1,7 @@
 """A node that may have been up when it answered costs no run its VALID."""
 
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.check.safeguards.dead_answers import ROLE_ANSWER, check_dead_answers
+from splitbrain.harness.check.safeguards.dead_answers import check_dead_answers
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 
@@ -27,7 +27,7 @@ def is_denied(pauses, teller="", unverified=""):
                 evidence = {"nodes": {node: {"held": True}}, "unverified": unverified}
                 add(time, process, "invoke", "heal", {"of": injections[number]})
                 add(time, process, "ok", "heal", {"of": injections[number], "evidence": evidence})
-    events = [{"event": ROLE_ANSWER, "node": teller, "asked": 30, "at": 40}] if teller else []
+    events = [{"event": "role-answer", "node": teller, "asked": 30, "at": 40}] if teller else []
     return bool(check_dead_answers(History(ops), CheckContext(nodes=["n1", "n2"], events=events, is_run=True)))
 
 

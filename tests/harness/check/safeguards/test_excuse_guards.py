@@ -6,11 +6,12 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.check.checking import check_path
-from splitbrain.harness.check.explanations.run_failures import CRASHED, HOOK_FAILED, note_failures
+from splitbrain.harness.check.explanations.run_failures import note_failures
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import STATS, CheckRequest
 from splitbrain.harness.check.rules.discarded_data import DATA_DISCARDED, REPORT_DELAY_NS
 from splitbrain.harness.check.witnesses import verify
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.points import TRACER_LOST
 from splitbrain.harness.core.rulings import decide
@@ -43,7 +44,7 @@ def list_codes(verdict):
 
 
 def discard_at(time):
-    return {"event": DATA_DISCARDED, "time": time, "says": "n1 lost its emptyDir"}
+    return {"event": "data-discarded", "time": time, "node": "n1", "says": "n1 lost its emptyDir"}
 
 
 def judge(verdict, *events):
@@ -89,7 +90,7 @@ def test_one_early_violation_keeps_the_verdict_but_an_early_allowed_anomaly_does
 
 
 def test_the_first_discard_counts_and_is_named():
-    assert judge(make_invalid(LATE), {"event": "restarted", "time": 0}).valid is False
+    assert judge(make_invalid(LATE), {"event": "restarted", "nodes": ["n1"], "of": 0, "time": 0}).valid is False
     (reason,) = judge(make_invalid(LATE), discard_at(30 * SECOND), discard_at(90 * SECOND)).reasons
     assert reason.headline.endswith("(stale)")
     assert reason.detail == "n1 lost its emptyDir (at 30.0 s)"
@@ -114,17 +115,17 @@ def test_dropped_data_excuses_neither_a_crash_nor_a_node_that_is_not_ready(name)
 @pytest.mark.parametrize(
     ("before", "event", "after", "notes"),
     [
-        (True, {"event": CRASHED, "cut_short": True}, "unknown", []),
-        (True, {"event": HOOK_FAILED, "cut_short": True}, "unknown", []),
-        ("unknown", {"event": CRASHED, "cut_short": True}, "unknown", []),
-        (False, {"event": CRASHED, "cut_short": True}, False, ["it broke"]),
-        (True, {"event": CRASHED, "cut_short": False}, True, ["it broke"]),
+        (True, {"event": "crashed", "cut_short": True}, "unknown", []),
+        (True, {"event": "hook-failed", "cut_short": True}, "unknown", []),
+        ("unknown", {"event": "crashed", "cut_short": True}, "unknown", []),
+        (False, {"event": "crashed", "cut_short": True}, False, ["it broke"]),
+        (True, {"event": "crashed", "cut_short": False}, True, ["it broke"]),
     ],
 )
 def test_a_run_that_was_cut_short_is_never_valid_but_keeps_its_violations(before, event, after, notes):
     events = [{"event": "phase", "phase": "load", "says": "load", "cut_short": True}, {**event, "says": "it broke"}]
     results = decide_on({"register": Verdict(before, holds=["sequential"])}, events)
-    note_failures(results, events)
+    note_failures(results, Events(events))
     assert (results.valid, results.notes) == (after, notes)
     if after == "unknown":
         assert (results.reasons[0].code, results.reasons[0].detail, results.holds) == (CUT_SHORT, "it broke", [])
@@ -133,7 +134,7 @@ def test_a_run_that_was_cut_short_is_never_valid_but_keeps_its_violations(before
 @pytest.mark.parametrize("verdict", [Verdict(True), make_invalid(EARLY)])
 def test_no_verdict_survives_the_loss_of_the_tracer(verdict):
     verdicts = {"register": verdict}
-    assert decide_on(verdicts, [{"event": "restarted"}]).valid is verdict.valid
+    assert decide_on(verdicts, [{"event": "restarted", "nodes": ["n1"], "of": 0}]).valid is verdict.valid
     results = decide_on(verdicts, [{"event": TRACER_LOST, "says": "the tracer died"}])
     assert (results.valid, list_codes(results), results.anomalies) == ("unknown", [TRACER_LOST], [])
 

@@ -112,7 +112,7 @@ def test_each_doubt_about_a_file_says_what_to_do():
     ("fields", "found"), [({}, "a violation"), ({"counts": {"a": 1, "b": 1}}, "a, b"), ({"counts": {"a": 1, "b": 1}, "broken": ["b"]}, "b")]
 )
 def test_discarded_data_names_what_it_may_explain(fields, found):
-    event = {"event": "data-discarded", "time": 1_240_000_000, "says": "n1 lost its emptyDir"}
+    event = {"event": "data-discarded", "time": 1_240_000_000, "node": "n1", "says": "n1 lost its emptyDir"}
     assert decide_on({"set": Verdict(False, **fields)}, [event]).reasons == [
         Reason(
             "data-discarded",

@@ -27,7 +27,7 @@ def test_an_exit_is_a_finding_unless_tracing_explains_it(tmp_path, line, second,
     stamp = f"00:00:{second}.".ljust(STAMP_LENGTH - 1, "0")
     (tmp_path / "n1" / "service.log").write_text(f"{stamp} {line}\n")
     events = [{"event": "start", "time": 0, "wall_ns": 0}, {"event": "unexpected-exit", "time": 30 * 10**9, "node": "n1"}]
-    events.insert(1, {"event": "rejoined", "time": 10 * 10**9, "node": "n1"})  # a call that the node survived explains nothing
+    events.insert(1, {"event": "rejoined", "time": 10 * 10**9, "node": "n1", "of": 0})  # a call that the node survived explains nothing
     if is_traced:
         events.insert(1, {"event": TRACED, "time": 1})
     context = CheckContext(events=events, logs=RunLogs(tmp_path), service_lines=ServiceLines(tmp_path, events))

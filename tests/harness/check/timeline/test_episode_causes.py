@@ -4,6 +4,7 @@ from splitbrain.harness.check.explanations.circumstances import annotate_causes
 from splitbrain.harness.check.timeline.episodes import list_plays
 from splitbrain.harness.check.timeline.intervals import fault_intervals
 from splitbrain.harness.check.timeline.timeline import Timeline
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly, Episode, Example, Happened
 from splitbrain.harness.history.history import History
@@ -105,5 +106,5 @@ def test_a_write_that_was_read_much_later_is_not_blamed_on_the_episode_of_its_ac
 def test_a_fault_that_was_not_verified_is_no_part_of_its_episode():
     history = make_history([], list_faults(True)[:2])
     history.ops[1].type = "info"
-    (play,) = list_plays(fault_intervals(history), [])
+    (play,) = list_plays(fault_intervals(history), Events())
     assert [fault.kind for fault in play.faults] == ["kill"]

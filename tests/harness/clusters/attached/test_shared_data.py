@@ -2,13 +2,14 @@
 
 from unittest.mock import MagicMock
 
-import msgspec
 import pytest
 
 from splitbrain.harness.check.remedies.fixes import list_standing_risks
 from splitbrain.harness.check.remedies.shared_data import explain_unsafe_change
 from splitbrain.harness.clusters.attached.shared_data import Server, find_shared_data
 from splitbrain.harness.clusters.docker.storage import NOTHING_PROBED, add_storage, find_uninspected_sharers
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.subject import Subject
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.targets.redis.data_paths import APPEND_ONLY, list_server_paths
 from splitbrain.targets.redis.reach import ServerFacts
@@ -29,7 +30,7 @@ def make_redis(container, has_log=False, **config):
 
 
 def record(*servers):
-    return {"event": "subject", "shared_data": msgspec.to_builtins(find_shared_data(servers))}
+    return Subject(shared_data=find_shared_data(servers))
 
 
 def explain(subject, service="first", settings=()):
@@ -46,7 +47,7 @@ def explain(subject, service="first", settings=()):
 )
 def test_servers_with_one_folder_are_named_and_no_override_recreates_them(second):
     subject = record(make_redis(make_container("first")), second)
-    (risk,) = list_standing_risks([subject])
+    (risk,) = list_standing_risks(Events([subject]))
     assert all(word in risk.says for word in ("first", "second", "/data", "dump.rdb"))
     assert explain(subject)
     assert explain(subject, "second")
@@ -71,7 +72,7 @@ def test_other_subfolders_and_file_names_are_no_sharing(second):
 @pytest.mark.parametrize("has_log", [False, True])
 def test_no_override_makes_servers_share_an_append_only_file(has_log):
     subject = record(make_redis(make_container("first")), make_redis(make_container("second"), has_log, dbfilename="second.rdb"))
-    assert list_standing_risks([subject]) == []
+    assert list_standing_risks(Events([subject])) == []
     assert "appendonly.aof" in explain(subject, settings=[APPEND_ONLY])
     assert not explain(subject, settings=["first=unless-stopped"])
 
@@ -95,7 +96,7 @@ def test_a_file_that_is_mounted_on_its_own_is_no_shared_folder():
 def test_servers_that_tell_nothing_get_no_override_and_no_warning():
     subject = record(*(Server(make_container(name), "redis", [], {}) for name in ("first", "second")))
     assert explain(subject)
-    assert list_standing_risks([subject]) == []
+    assert list_standing_risks(Events([subject])) == []
 
 
 def test_a_server_outside_the_selection_prevents_an_override():

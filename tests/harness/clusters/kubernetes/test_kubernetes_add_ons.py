@@ -15,6 +15,8 @@ from splitbrain.harness.clusters.kubernetes.faults.restarts import explain_data_
 from splitbrain.harness.clusters.kubernetes.kuberc import choose_kuberc
 from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.run import Untested
 from splitbrain.harness.scenarios.pods import PodApplication, explain_blocked_backend
 from splitbrain.harness.store.results import Results
 from testkit.kubernetes.mock_kubectl import build_pod
@@ -227,5 +229,5 @@ def test_kubectl_gets_the_policy_of_the_file_that_kuberc_names(mock, kuberc, mon
 
 
 def test_an_untested_failover_is_in_the_verdict(tmp_path):
-    add_run_facts(results := Results(schema=1, path="run", valid=True), [{"event": "untested", "time": 0, "says": "no failover"}], tmp_path)
+    add_run_facts(results := Results(schema=1, path="run", valid=True), Events([Untested(says="no failover")]), tmp_path)
     assert results.warnings == ["no failover"]

@@ -10,6 +10,8 @@ from docker.errors import NotFound
 
 from splitbrain.harness.check.explanations.run_facts import add_run_facts
 from splitbrain.harness.clusters.docker import project_health
+from splitbrain.harness.core.events.cluster import LeftBroken
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.report.brief import format_brief
 from splitbrain.harness.report.brief_history import build_brief_parts
 from splitbrain.harness.store.results import Results
@@ -77,6 +79,6 @@ def test_a_healthy_container_is_not_waited_for(find_broken, monkeypatch, codes):
 def test_every_brief_verdict_names_all_broken_containers(tmp_path, valid):
     names = [f"api{number:02}" for number in range(12)]
     results = Results(1, "run", valid, "a reason")
-    add_run_facts(results, [{"event": "left-broken", "time": 0, "container": name, "problem": "is paused"} for name in names], tmp_path)
+    add_run_facts(results, Events(LeftBroken(name, "is paused") for name in names), tmp_path)
     text = "\n".join(format_brief(build_brief_parts(results)))
     assert all(name in text for name in names)

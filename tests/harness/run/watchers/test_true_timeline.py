@@ -10,6 +10,7 @@ from splitbrain.harness.check.timeline.impacts import read_impact
 from splitbrain.harness.check.timeline.intervals import FaultInterval, describe_fault_clause, fault_intervals, name_fault
 from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.check.timeline.primary_terms import find_primary_terms
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.role_poll import note_role_answer
@@ -75,7 +76,7 @@ def test_stored_final_heal_ends_when_the_fault_was_lifted():
 
 
 def list_terms(events, faults=()):
-    return [(term.node, term.start / S, term.end and term.end / S) for term in find_primary_terms(Polls(events), faults)]
+    return [(term.node, term.start / S, term.end and term.end / S) for term in find_primary_terms(Polls(Events.of(events)), faults)]
 
 
 def test_stored_runs_have_gaps_and_no_dead_primary():

@@ -16,6 +16,8 @@ from splitbrain.harness.clusters.docker.copies.marker import FOLDER_LABEL, remov
 from splitbrain.harness.clusters.docker.copies.user_commands import Original, refuse_commands_on_original
 from splitbrain.harness.clusters.docker.engine import RUN
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.projects import ComposeFiles
 from splitbrain.harness.core.util.interrupts import defer_first_interrupt
 from splitbrain.harness.store.plan import Plan, locate_compose_files, plan_from_mapping, write_plan
 from splitbrain.harness.store.results import make_error_results
@@ -173,7 +175,7 @@ def test_a_withheld_fault_leads_to_the_command_for_a_copy(tmp_path, withheld):
     results = make_error_results("", "")
     results.coverage = {"faults": {"kill": {"withheld": withheld}}}
     plan = Plan("redis", compose="shop", nemesis=["pause"], chosen_faults=["pause", "kill"], via="proxy")
-    add_copy_facts(results, plan, [{"event": "compose-files", "files": files}])
+    add_copy_facts(results, plan, Events([ComposeFiles(files)]))
     expected = "splitbrain run redis --compose compose.yaml,ci.yml --via proxy --nemesis default" if withheld else ""
     assert shlex.split(results.tested.get("copy_command", "")) == expected.split()
 
