@@ -152,6 +152,7 @@ _EXPORTS = {
         "splitbrain.harness.check.interface.protocol",
         "expected nodes phases requires faults events is_run require_faults logs is_printed read_only max_outage statuses assertions "
         "service_lines max_latency max_loss get_timeline servers unfinished",
+        internal="log",
     ),
     "Checker": _Export("splitbrain.harness.check.interface.protocol", "name check"),
     "CheckerSpec": _Export("splitbrain.harness.core.protocols.checker_spec", "name options informs"),
@@ -251,7 +252,7 @@ _EXPORTS = {
     "Risk": _Export("splitbrain.harness.core.fixes", "mechanisms says action options cost change"),
     "run": _Export("splitbrain.harness.testing.calls"),
     "run_scenarios": _Export("splitbrain.harness.testing.scenarios"),
-    "RunData": _Export("splitbrain.harness.report.panel", "results events folder"),
+    "RunData": _Export("splitbrain.harness.report.panel", "results events folder", internal="log"),
     "RunFaults": _Export("splitbrain.harness.check.timeline.causes", "around", internal="intervals"),
     "SameStateAtIndex": _Export("splitbrain.harness.core.protocols.status"),
     "Scenario": _Export("splitbrain.harness.scenarios.scenario", "name do given see rule within headers ignore accept"),
@@ -290,6 +291,7 @@ _EXPORTS = {
         "roles serving history events is_built_from warm node_count faults plays all_down suspects list_all_down polls terms failovers "
         "failover_times overlaps may_hide_failovers list_primaries_at find_deposed list_hit_primaries absences states get_state "
         "list_absences find_last_rejoin",
+        internal="log",
     ),
     "TRANSACTIONS": _Export("splitbrain.harness.core.protocols.promise"),
     "Trial": _Export("splitbrain.harness.scenarios.scenario", "unique address url", internal="values"),
