@@ -8,7 +8,7 @@ from typing import Any
 
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.expected_writes import ExpectedValues
-from splitbrain.harness.history.keys import has_named_key
+from splitbrain.harness.history.keys import split_named_key
 
 
 class ExpectedElements(ExpectedValues):
@@ -22,7 +22,7 @@ class ExpectedElements(ExpectedValues):
         """Note an add or a remove."""
         if op.type in (INVOKE, FAIL):
             return
-        key, element = _split_key(op.value)
+        key, element = split_named_key(op.value)
         if op.f == "add" and op.type == OK:
             self._added[key].add(element)
         elif op.f == "remove":
@@ -32,7 +32,7 @@ class ExpectedElements(ExpectedValues):
 
     def count_missing(self, read: Op) -> int:
         """Count the adds and removes that the read does not reflect."""
-        key, elements = _split_key(read.value)
+        key, elements = split_named_key(read.value)
         shown = _collect_scalars(elements)
         return len(self._added[key] - shown) + len(shown.intersection(self._removed.get(key, ())))
 
@@ -73,13 +73,13 @@ class ExpectedLatestValues(ExpectedValues):
             return
         invoked_at = self._invoked_at.pop(op.process)
         if op.type == OK:
-            key, value = _split_key(op.value)
+            key, value = split_named_key(op.value)
             self._acknowledged_at[key, value[1] if op.f == "cas" else value] = op.index
             self._beginnings[key].append(invoked_at)
 
     def count_missing(self, read: Op) -> int:
         """Count the writes that are newer than the value read."""
-        key, value = _split_key(read.value)
+        key, value = split_named_key(read.value)
         written_at = -1 if value is None else self._acknowledged_at.get((key, value))
         if written_at is None:  # a write of unknown outcome may land at any time
             return 0
@@ -107,10 +107,6 @@ class ExpectedSum(ExpectedValues):
         if self._has_subtracted and value > self._most:
             return value - self._most
         return max(0, self._least - value)
-
-
-def _split_key(value: Any) -> tuple[Any, Any]:
-    return (value["key"], value.get("value")) if has_named_key(value) else (None, value)
 
 
 def _collect_scalars(elements: Iterable[Any] | None) -> set[Any]:

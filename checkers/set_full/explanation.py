@@ -14,6 +14,7 @@ from splitbrain.checkers.set_full.operations import INFINITY, Change, Read, SetO
 from splitbrain.checkers.set_full.order import Contradiction
 from splitbrain.checkers.set_full.sessions import READ_YOUR_WRITES, SessionViolation
 from splitbrain.harness.check.final_reads.final_state import ON_NO_NODE
+from splitbrain.harness.core.util.formatting import join_with_and
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import History
 
@@ -116,8 +117,7 @@ def _format_message(history: History, set_ops: SetOperations, finding: Finding, 
         fate = "whether it is lost is undecided" if finding.is_undecided else "a later read returned it"
         return f"{known}, but {misses} ({missing_reads}, {late}); {fate}" + "".join(map(_describe_session_violation, finding.own))
     if is_final:
-        named = [f"#{read.call}{read.place}" for read in reads]
-        listed = " and ".join([", ".join(named[:-1]), named[-1]] if len(named) > 1 else named)
+        listed = join_with_and(f"#{read.call}{read.place}" for read in reads)
         final_reads = f"it is missing from the final read {listed}" if len(reads) == 1 else f"it is missing from the final reads {listed}"
         since = f"; read #{first.call}{first.place} was the first without it" if (first := finding.first) and first not in reads else ""
         nowhere = "; no final read returned it" if finding.kind == ON_NO_NODE and len(reads) > 1 else ""

@@ -15,7 +15,7 @@ import msgspec
 
 from splitbrain.harness.check.jobs.case import Budget, CheckRequest
 from splitbrain.harness.core import defaults
-from splitbrain.harness.core.durations import check_limits
+from splitbrain.harness.core.durations import check_limits, parse_plain_time
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import MASK, mask_option
 from splitbrain.harness.core.registry import check_consistency
@@ -23,8 +23,6 @@ from splitbrain.harness.store.kinds import is_stored_run
 
 MAX_TIMEOUT_S, MAX_MEMORY_MB = 10_000_000.0, 100_000_000
 DAY_S = 24 * 3600.0
-_TIME = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)?")
-_UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
 
 
 def resolve_history_path(path: Path) -> Path:
@@ -109,8 +107,7 @@ def normalize_labels(values: str | Sequence[str]) -> str | list[str]:
 
 def parse_duration_option(text: str) -> float:
     """Parse the value of `--for` into seconds. Raise UsageError if it is invalid or more than a day."""
-    match = _TIME.fullmatch(text.strip())
-    seconds = float(match[1]) * _UNITS[match[2]] if match else 0.0
+    seconds = parse_plain_time(text) or 0.0
     if not 0 < seconds <= DAY_S:
         raise UsageError(
             f"--for {text} is not a valid duration", way_out="use a number with a unit, such as --for 30s, 500ms or 2m; at most 24h"

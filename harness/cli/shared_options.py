@@ -11,8 +11,7 @@ from typing import Annotated, Any
 
 import typer
 
-from splitbrain.harness.core.durations import parse_seconds
-from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.durations import parse_plain_time
 
 # Headings of the option groups in `--help`. Options without a group come first.
 LOAD, FAULTS, CHECKING, OUTPUT, ADVANCED = "Load", "Faults", "Checking", "Output", "Advanced"
@@ -33,9 +32,8 @@ def seconds(description: str, group: str | None = None) -> Any:
 def _parse_time(text: str) -> float:
     with contextlib.suppress(ValueError):
         return float(text)  # each command checks its own range
-    if "T" not in text:  # the failover time is not known yet
-        with contextlib.suppress(UsageError):
-            return parse_seconds(text, 0.0, "")
+    if (seconds := parse_plain_time(text)) is not None:
+        return seconds
     raise typer.BadParameter(f"{text!r} is neither a number of seconds nor a time such as 90s or 2m")
 
 

@@ -46,6 +46,14 @@ def parse_seconds(value: Any, failover_s: float, location: str, signed: bool = F
     return seconds
 
 
+def parse_plain_time(text: str) -> float | None:
+    """Return the seconds of a time that is given where no failover time is known, or None if it is no such time."""
+    try:
+        return None if "T" in text else parse_seconds(text, 0.0, "")
+    except UsageError:
+        return None
+
+
 def is_time(value: Any) -> bool:
     """Return True if the value has the form of a time."""
     return (isinstance(value, int | float) and not isinstance(value, bool)) or (isinstance(value, str) and bool(_TIME.fullmatch(value)))

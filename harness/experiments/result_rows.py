@@ -13,6 +13,7 @@ from typing import TypeVar
 
 import msgspec
 
+from splitbrain.harness.core.util.atomic_file import write_atomically
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.core.util.private_folders import create_private_folder
 from splitbrain.harness.store.runs import report_write_errors
@@ -45,11 +46,9 @@ def add_row(path: Path, row: msgspec.Struct) -> None:
 
 def replace_rows(path: Path, rows: Sequence[msgspec.Struct]) -> None:
     """Replace all rows atomically. Raise SetupError if the file cannot be written."""
-    new = path.with_suffix(".new")
     with report_write_errors(path.parent, "no run was started"):
-        create_private_folder(new.parent)
-        new.write_bytes(b"".join(msgspec.json.encode(row) + b"\n" for row in rows))
-        new.replace(path)
+        create_private_folder(path.parent)
+        write_atomically(path, (msgspec.json.encode(row) + b"\n" for row in rows))
 
 
 def find_stored_folder(store: str, name: str) -> str:

@@ -78,6 +78,11 @@ def has_named_key(value: Any) -> bool:
     return type(value) is dict and "key" in value and value.keys() <= {"key", "value"}
 
 
+def split_named_key(value: Any) -> tuple[Any, Any]:
+    """Return a value's named key and the value under it, or None and the whole value."""
+    return (value["key"], value.get("value")) if has_named_key(value) else (None, value)
+
+
 def strip_key(value: Any, tuples: bool) -> Any:
     """Return an op's value without its key."""
     if has_named_key(value):

@@ -6,8 +6,6 @@ order within sessions is known. Such a history is rejected, since it would gain 
 
 from __future__ import annotations
 
-import contextlib
-import os
 from collections.abc import Callable, Iterable
 from itertools import islice
 from pathlib import Path
@@ -16,6 +14,7 @@ import msgspec
 
 from splitbrain.harness.core.errors import HistoryError, SetupError
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.util.atomic_file import write_atomically
 from splitbrain.harness.history import write_edn
 from splitbrain.harness.history.formats.jepsen_edn import HEADER
 from splitbrain.harness.history.history import History
@@ -36,16 +35,10 @@ def write_history(history: History, path: Path, format: str = "") -> str:
     if format_name not in WRITERS:
         message = f"{format_name!r} is not an output format" if format_name else f"the extension of {path} does not select a format"
         raise HistoryError(message, way_out="use .jsonl, .edn or .json, or --to jsonl | edn | json")
-    temporary = path.with_name(f".{path.name}.{os.urandom(4).hex()}")
     try:
-        with temporary.open("xb") as file:
-            file.writelines(WRITERS[format_name](history, path))
-        temporary.replace(path)
+        write_atomically(path, WRITERS[format_name](history, path))
     except OSError as error:
         raise SetupError(f"{path} cannot be written: {error.strerror or error}", "nothing was written", "give another path") from error
-    finally:
-        with contextlib.suppress(OSError):
-            temporary.unlink(missing_ok=True)
     return format_name
 
 

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.timeline.intervals import DISPLAY_NAMES
 from splitbrain.harness.core.aliases import format_name_list
-from splitbrain.harness.core.util.formatting import format_count, merge_repeats
+from splitbrain.harness.core.util.formatting import format_count, join_with_and, merge_repeats
 from splitbrain.harness.core.verdict import SERVING, Anomaly, AtEnd, Downtime, Episode, Example, Happened, Known, Loss, Primaries
 from splitbrain.harness.store.results import Results
 
@@ -99,7 +99,7 @@ def _describe_known(known: Known, shown: Anomaly | None) -> str:
     """Describe the matching known finding. If it was matched by other anomalies than the example, say by which."""
     is_other = shown is not None and known.finds and shown.type not in known.finds
     verb = "was" if len(known.finds) == 1 else "were"
-    matched = f" (identified by the {_join_with_and(known.finds)} that {verb} also found)" if is_other else ""
+    matched = f" (identified by the {join_with_and(known.finds)} that {verb} also found)" if is_other else ""
     return f"known behavior with these settings{matched}: {known.about}"
 
 
@@ -223,7 +223,7 @@ def _describe_drops(loss: Loss) -> str:
         before, after = moment.nodes[worst]
         begin, end = moment.between_s
         others = [node for node in moment.nodes if node != worst]
-        others_text = f", and {_join_with_and(others)} lost entries too" if others else ""
+        others_text = f", and {join_with_and(others)} lost entries too" if others else ""
         parts.append((begin, f"{worst} dropped from {before:,} to {after:,} entries between {begin:.1f} s and {end:.1f} s{others_text}"))
     more = len(loss.shrank) - len(parts)
     return "; ".join([text for _, text in sorted(parts)]) + (f"; and {format_count(more, 'more time')}" if more else "")
@@ -342,11 +342,11 @@ def _describe_primary_change(change: dict[str, Any]) -> str:
     """Describe a change in the set of nodes that claim to be primary."""
     before, now = change["before"], change["now"]
     if set(now) < set(before):
-        both = f"{_join_with_and(before)} had {'both' if len(before) == 2 else 'all'} been primary since {change.get('since_s', 0):g} s"
-        return f"{both}, then {_join_with_and([node for node in before if node not in now])} stopped being one"
+        both = f"{join_with_and(before)} had {'both' if len(before) == 2 else 'all'} been primary since {change.get('since_s', 0):g} s"
+        return f"{both}, then {join_with_and([node for node in before if node not in now])} stopped being one"
     if set(before) < set(now):
-        return f"{_join_with_and([node for node in now if node not in before])} became primary in addition to {_join_with_and(before)}"
-    return f"the primary changed from {_join_with_and(before)} to {_join_with_and(now)}"
+        return f"{join_with_and([node for node in now if node not in before])} became primary in addition to {join_with_and(before)}"
+    return f"the primary changed from {join_with_and(before)} to {join_with_and(now)}"
 
 
 def describe_multiple_primaries(periods: Sequence[Primaries]) -> str:
@@ -355,14 +355,10 @@ def describe_multiple_primaries(periods: Sequence[Primaries]) -> str:
     parts = []
     for period in sorted(longest, key=lambda period: period.from_s):
         until = "on, for as long as the nodes were polled" if period.to_s is None else f"to {period.to_s:.1f} s"
-        subject = f"{_join_with_and(period.nodes)} {'both' if len(period.nodes) == 2 else 'all'}"
+        subject = f"{join_with_and(period.nodes)} {'both' if len(period.nodes) == 2 else 'all'}"
         usual = f" (the run began with {period.usual} primaries)" if period.usual > 1 else ""
         parts.append(f"{subject} claimed to be primary from {period.from_s:.1f} s {until}{usual}")
     return "; ".join(parts) + (f"; and {format_count(more, 'more time')}" if (more := len(periods) - len(longest)) else "")
-
-
-def _join_with_and(nodes: Sequence[str]) -> str:
-    return " and ".join(filter(None, [", ".join(nodes[:-1]), *nodes[-1:]]))
 
 
 def _describe_other_cases(example: Example, results: Results) -> str:

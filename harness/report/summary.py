@@ -24,7 +24,7 @@ from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS, f
 from splitbrain.harness.core.aliases import format_exclusions, format_name_list
 from splitbrain.harness.core.fault_costs import LOSS_ACCEPTED
 from splitbrain.harness.core.fix_steps import STEPS_LABEL
-from splitbrain.harness.core.util.formatting import escape_line, format_count, format_times
+from splitbrain.harness.core.util.formatting import escape_line, format_count, format_times, join_with_and
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.verdict import ALLOWED_ANOMALIES, CUT_SHORT, Anomaly
 from splitbrain.harness.report.advice import (
@@ -196,9 +196,7 @@ def _describe_run(results: Results) -> Iterator[Part]:
 def describe_assumptions(settings: Iterable[str]) -> str:
     """Return the clients for which a verdict holds, or "" if it holds for any."""
     distinct = list(dict.fromkeys(settings))
-    if len(distinct) > 2:
-        distinct = [", ".join(distinct[:-1]), distinct[-1]]
-    return f"clients that use {' and '.join(distinct)}" if distinct else ""
+    return f"clients that use {join_with_and(distinct)}" if distinct else ""
 
 
 def describe_early_end(results: Results) -> str:

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from splitbrain.harness.core.masking import mask_command, mask_json, mask_output
+from splitbrain.harness.core.util.atomic_file import write_atomically
 
 BLOCK_BYTES = 1 << 20
 MASKED_WHEN_WRITTEN = {"plan.toml", "checks.json", "history.jsonl", "events.jsonl", "schedule.toml", "messages.jsonl"}
@@ -22,14 +23,7 @@ MASKED_WHEN_WRITTEN |= {"trials.json", "scenarios.toml", "status.jsonl", "assert
 def replace_file(path: Path, content: str | bytes | Iterable[bytes]) -> None:
     """Write a file atomically, replacing a link in its place. Raise OSError if that fails."""
     data = content.encode(errors="backslashreplace") if isinstance(content, str) else content
-    temporary = path.with_name(f".{path.name}.{os.urandom(4).hex()}")
-    try:
-        with temporary.open("xb") as file:
-            file.writelines([data] if isinstance(data, bytes) else data)
-        temporary.replace(path)
-    finally:
-        with contextlib.suppress(OSError):
-            temporary.unlink(missing_ok=True)
+    write_atomically(path, [data] if isinstance(data, bytes) else data)
 
 
 def is_regular_file(path: Path) -> bool:

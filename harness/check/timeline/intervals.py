@@ -19,6 +19,7 @@ from splitbrain.harness.check.timeline.stalls import describe_stall
 from splitbrain.harness.clusters.backends.client_names import involves_clients, is_client_group
 from splitbrain.harness.core.op import INFO, OK
 from splitbrain.harness.core.protocols.impact import Impact
+from splitbrain.harness.core.util.formatting import join_with_and
 from splitbrain.harness.history.history import Call, History
 
 DISPLAY_NAMES = {  # for faults whose name does not fit into a phrase
@@ -147,7 +148,7 @@ def describe_fault_clause(fault: FaultInterval, node_count: int, primaries: Coll
     names = [f"{node} ({role})" if node in primaries else node for node in nodes]
     if len(nodes) == node_count or len(nodes) > MAX_NAMED_NODES:
         return f"{name_nodes(names, node_count)} were {participle}"
-    return f"{', '.join(names[:-1])} and {names[-1]} were {participle}"
+    return f"{join_with_and(names)} were {participle}"
 
 
 def _name_kind(fault: FaultInterval) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NoReturn
@@ -15,7 +14,7 @@ from splitbrain.harness.cli.plan_options import validate_plan
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.util.formatting import print_progress
 from splitbrain.harness.experiments.crash_sweep import SweepRun
 from splitbrain.harness.experiments.single_run import RunEnd, complete_run
 from splitbrain.harness.run.crashes.coverage import HasSweepLoad
@@ -46,7 +45,7 @@ def sweep_command(options: Mapping[str, Any], explicit: set[str]) -> int:
     quiet, test = options["json"] or not is_terminal(), Plan(plan.target, workload=plan.workload, nemesis=["crash points"])
 
     def complete() -> RunEnd:
-        run = SweepRun(plan, settings, options["name"], notes, quiet, _say)
+        run = SweepRun(plan, settings, options["name"], notes, quiet, print_progress)
         return complete_run(run, meanwhile=run.confirm_new)
 
     return report_run(complete, test, options["json"], junit=options["junit"], encode=_encode_sweep)
@@ -55,10 +54,6 @@ def sweep_command(options: Mapping[str, Any], explicit: set[str]) -> int:
 def _encode_sweep(results: Results) -> bytes:
     """Return sweep.json as one line."""
     return msgspec.json.encode(results.checkers[CRASH_SWEEP.checker]["facts"])
-
-
-def _say(line: str) -> None:
-    print(escape_line(line), file=sys.stderr, flush=True)
 
 
 def refuse_sweep_of_copy() -> NoReturn:

@@ -35,7 +35,7 @@ def relay(agent: subprocess.Popen[bytes]) -> int:
                 data = os.read(from_agent, 65536)
                 if not data:
                     return agent.wait()
-                _write(1, data)
+                write_all(1, data)
             if 0 in ready:
                 data = os.read(0, 65536)
                 if not data:
@@ -45,13 +45,13 @@ def relay(agent: subprocess.Popen[bytes]) -> int:
                     if line.startswith(LEASE_PREFIX):
                         alive_until = json.loads(line)["alive_until"]
                     else:
-                        _write(to_agent, line + b"\n")
+                        write_all(to_agent, line + b"\n")
             now = time.monotonic()
             if now >= next_beat_at:
                 next_beat_at = now + HEARTBEAT_INTERVAL_S
                 # Once the lease has expired, heartbeats stop and the agent heals.
                 if now < alive_until:
-                    _write(to_agent, HEARTBEAT)
+                    write_all(to_agent, HEARTBEAT)
         except BrokenPipeError:  # in either direction: close the agent's stdin, so that it heals
             break
     return _stop_agent(agent)
@@ -70,14 +70,15 @@ def _stop_agent(agent: subprocess.Popen[bytes]) -> int:
         if not data:
             break
         with contextlib.suppress(OSError):
-            _write(1, data)
+            write_all(1, data)
     try:
         return agent.wait(max(0.1, deadline - time.monotonic()))
     except subprocess.TimeoutExpired:
         return 1
 
 
-def _write(fd: int, data: bytes) -> None:
+def write_all(fd: int, data: bytes) -> None:
+    """Write all of the data, without a buffer."""
     view = memoryview(data)
     while view:
         view = view[os.write(fd, view) :]

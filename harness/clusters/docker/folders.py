@@ -15,7 +15,7 @@ from typing import Any
 
 from docker.errors import APIError
 
-from splitbrain.harness.clusters.attached.data_folders import ANONYMOUS_VOLUME
+from splitbrain.harness.clusters.attached.data_folders import ANONYMOUS_VOLUME, is_within
 from splitbrain.harness.clusters.docker.engine import ROLE, Engine
 
 MAX_INIT_DURATION = timedelta(minutes=5)  # init containers run shorter than this; a stopped service has usually run longer
@@ -97,13 +97,13 @@ class _ContainerInventory:
 
     def _is_whole_host(self, mount: Mapping[str, Any]) -> bool:
         """Return True if the mount contains all volumes. Such a container manages the host; it does not share one folder."""
-        return any(_is_under(f"{self._docker_root}/volumes", host_path) for host_path in mount["at"])
+        return any(is_within(f"{self._docker_root}/volumes", host_path) for host_path in mount["at"])
 
     def _shares(self, container_id: str, mount: Mapping[str, Any]) -> bool:
         """Return True if the container mounts this folder, a part of it or a parent, even read-only."""
         their_paths = [host_path for each in self._mounts[container_id] if not self._is_whole_host(each) for host_path in each["at"]]
         return any(
-            _is_under(own_path, their_path) or _is_under(their_path, own_path) for own_path in mount["at"] for their_path in their_paths
+            is_within(own_path, their_path) or is_within(their_path, own_path) for own_path in mount["at"] for their_path in their_paths
         )
 
     def _is_init_container(self, container_id: str, node_id: str) -> bool:
@@ -122,7 +122,7 @@ class _ContainerInventory:
 
     def _is_host_folder(self, mount: Mapping[str, Any]) -> bool:
         """Return True if the mount is a folder of the host, even if it is declared as a volume."""
-        return mount["Type"] == "bind" or (mount["at"][0].startswith("/") and not _is_under(mount["at"][0], self._docker_root))
+        return mount["Type"] == "bind" or (mount["at"][0].startswith("/") and not is_within(mount["at"][0], self._docker_root))
 
     def _describe_mount(self, mount: Mapping[str, Any]) -> str:
         name = str(mount.get("Name") or "")
@@ -138,10 +138,10 @@ class _ContainerInventory:
         if not self._is_host_folder(mount):
             return ""
         if any(
-            HOST_SYSTEM_PATH.fullmatch(host_path) or _is_under(host_path, self._docker_root) for host_path in mount["at"]
+            HOST_SYSTEM_PATH.fullmatch(host_path) or is_within(host_path, self._docker_root) for host_path in mount["at"]
         ) or self._is_whole_host(mount):
             return "which is a system or home folder of the host"
-        if project and any(_is_under(project, host_path) for host_path in mount["at"]):
+        if project and any(is_within(project, host_path) for host_path in mount["at"]):
             return "which holds the whole project"
         return "" if DATA_PATH.fullmatch(path) or path in self._declared_volumes(node_id) else "and nothing marks it as a data directory"
 
@@ -175,7 +175,3 @@ def _mounts(listed: Mapping[str, Any], volumes: Mapping[str, Mapping[str, Any]])
 
 def _name(inspection: Mapping[str, Any]) -> str:
     return str(inspection["Name"]).lstrip("/")
-
-
-def _is_under(path: str, folder: str) -> bool:
-    return path == folder or path.startswith(folder.rstrip("/") + "/")

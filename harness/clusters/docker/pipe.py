@@ -26,6 +26,7 @@ if __name__ == "__main__":
 import requests
 from docker.errors import APIError, NotFound
 
+from splitbrain.harness.clusters.backends.heartbeat import write_all
 from splitbrain.harness.clusters.docker.engine import ROLE, RUN, Engine, format_api_error, is_owner_alive
 from splitbrain.harness.clusters.docker.helper import FrameParser, attach_stdio, create_helper, remove_container, run_once
 from splitbrain.harness.clusters.docker.images import AGENT, RELAY
@@ -79,13 +80,7 @@ def _copy_output(stream: socket.socket) -> None:
         while data := stream.recv(CHUNK):
             for kind, part in frames.feed(data):
                 with contextlib.suppress(BrokenPipeError):  # the reader is gone, but the agent must still end properly
-                    _write(kind, part)
-
-
-def _write(fd: int, data: bytes) -> None:
-    view = memoryview(data)
-    while view:
-        view = view[os.write(fd, view) :]
+                    write_all(kind, part)
 
 
 def _wait_for_exit(engine: Engine, container: str) -> int:

@@ -16,6 +16,7 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.clusters.backends.heartbeat import write_all
 from splitbrain.harness.clusters.ssh.connection import SSH_ERRORS, Connection, ssh_error_reason
 from splitbrain.harness.clusters.ssh.dial import CONNECT_TIMEOUT_S
 from splitbrain.harness.clusters.ssh.hosts import Host
@@ -44,7 +45,7 @@ def main(text: str) -> int:
     try:
         while data := channel.recv(CHUNK):
             with contextlib.suppress(BrokenPipeError):  # the reader is gone, but the agent must still end properly
-                _write(1, data)
+                write_all(1, data)
         return int(channel.recv_exit_status())
     finally:
         connection.close()
@@ -61,13 +62,7 @@ def _copy_stdin(channel: Any) -> None:
 def _copy_stderr(channel: Any) -> None:
     with contextlib.suppress(*SSH_ERRORS):
         while data := channel.recv_stderr(CHUNK):
-            _write(2, data)
-
-
-def _write(fd: int, data: bytes) -> None:
-    view = memoryview(data)
-    while view:
-        view = view[os.write(fd, view) :]
+            write_all(2, data)
 
 
 if __name__ == "__main__":

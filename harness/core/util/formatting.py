@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterable
 from itertools import groupby
 
@@ -30,6 +31,11 @@ def escape_lines(text: str) -> str:
     return "\n".join(map(escape_line, text.split("\n")))
 
 
+def print_progress(line: str) -> None:
+    """Print a line to stderr at once, masked and escaped."""
+    print(escape_line(line), file=sys.stderr, flush=True)
+
+
 def shorten(text: str, max_chars: int, tail_chars: int = 0) -> str:
     """Cut a text to `max_chars` characters, with an ellipsis before its last `tail_chars`."""
     return text if len(text) <= max_chars else f"{text[: max_chars - tail_chars - 1]}…{text[len(text) - tail_chars :]}"
@@ -38,6 +44,12 @@ def shorten(text: str, max_chars: int, tail_chars: int = 0) -> str:
 def format_count(number: int, thing: str, things: str = "") -> str:
     """Format a count: `1 read`, `2,042 reads`. `things` is the plural, if it is irregular."""
     return f"{number:,} {thing if number == 1 else things or f'{thing}s'}"
+
+
+def join_with_and(words: Iterable[str]) -> str:
+    """Join words as in `n1, n2 and n3`."""
+    items = list(words)
+    return " and ".join([", ".join(items[:-1]), items[-1]] if len(items) > 1 else items)
 
 
 def format_times(number: int) -> str:

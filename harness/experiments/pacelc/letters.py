@@ -14,11 +14,11 @@ Sources: Gilbert, Lynch: Brewer's conjecture, SIGACT News 33(2), 2002 (for A and
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 import msgspec
 
-from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.util.formatting import format_count, join_with_and
 from splitbrain.harness.experiments.pacelc.window import OpStatistics, Window
 
 MIN_AVAILABILITY = 0.9  # not 1, because some ops fail until a node notices the partition
@@ -61,7 +61,7 @@ def classify_healthy(healthy: Window, round_trip_ms: float) -> Letter:
         return Letter("?", healthy.why)
     medians_ms = {"reads": healthy.reads.p50_ms or 0.0, "writes": healthy.writes.p50_ms or 0.0}
     faster_than_round_trip = [f for f, ms in medians_ms.items() if ms < round_trip_ms]
-    latencies = _join_with_and(f"{f} take {ms:g} ms" for f, ms in medians_ms.items())
+    latencies = join_with_and(f"{f} take {ms:g} ms" for f, ms in medians_ms.items())
     evidence = f"{latencies} (median), a round trip at least {round_trip_ms:g} ms; {_describe_consistency(healthy)}"
     if healthy.linearizable is True:
         return Letter("C" if len(faster_than_round_trip) < len(medians_ms) else "-", evidence)
@@ -87,13 +87,8 @@ def _describe_consistency(window: Window) -> str:
 
 
 def _format_nodes(side: Window) -> str:
-    return _join_with_and(side.nodes)
+    return join_with_and(side.nodes)
 
 
 def _format_share(stats: OpStatistics) -> str:
     return f"{stats.share:.0%}"
-
-
-def _join_with_and(words: Iterable[str]) -> str:
-    items = list(words)
-    return " and ".join([", ".join(items[:-1]), items[-1]] if len(items) > 1 else items)

@@ -16,6 +16,7 @@ from typing import NamedTuple
 from docker.utils import decode_json_header
 
 from splitbrain.harness.clusters.detection import detect_systems
+from splitbrain.harness.clusters.docker.copies.binds import is_within
 from splitbrain.harness.clusters.docker.host_paths import list_protected_folders
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.recording.state.ownership import MOUNT_OPTION, Mount, Project, has_generated_name
@@ -64,7 +65,7 @@ def list_changes(project: Project, container: str) -> dict[str, int]:
         changes = project.engine.api.diff(container) or ()
         mounts = [each["Destination"] for each in project.engine.api.inspect_container(container).get("Mounts") or ()]
     paths = {each["Path"]: each["Kind"] for each in changes if not NOT_DATA.match(each["Path"])}
-    return {path: kind for path, kind in paths.items() if not any(_is_within(path, each) or _is_within(each, path) for each in mounts)}
+    return {path: kind for path, kind in paths.items() if not any(is_within(path, each) or is_within(each, path) for each in mounts)}
 
 
 def choose_roots(project: Project, changes: dict[str, dict[str, int]]) -> list[Root]:
@@ -82,10 +83,10 @@ def choose_roots(project: Project, changes: dict[str, dict[str, int]]) -> list[R
     roots: list[Root] = []
     for root in sorted(found, key=_locate):  # so a root comes after those that contain it
         place = _locate(root)
-        if any(_is_within(place, other) for other in (*of_servers, *map(_locate, roots))):
+        if any(is_within(place, other) for other in (*of_servers, *map(_locate, roots))):
             continue
         _refuse_protected(project, root)
-        roots.append(root._replace(excluded=tuple(posixpath.relpath(each, root.source) for each in of_servers if _is_within(each, place))))
+        roots.append(root._replace(excluded=tuple(posixpath.relpath(each, root.source) for each in of_servers if is_within(each, place))))
     return roots
 
 
@@ -98,11 +99,11 @@ def list_unrestored(project: Project, containers: Collection[str], roots: list[R
         for mount in project.mounts[name]:
             place = _locate_mount(mount)
             title = _name(project, name, mount.path)
-            is_restored = any(root.source == mount.source or _is_within(place, _locate(root)) for root in roots)
-            owner = next((server for other, server in of_servers.items() if _is_within(place, other)), "")
+            is_restored = any(root.source == mount.source or is_within(place, _locate(root)) for root in roots)
+            owner = next((server for other, server in of_servers.items() if is_within(place, other)), "")
             if mount.kind == "tmpfs" or (is_restored and not owner) or not _is_folder(project, name, mount.path):
                 continue
-            if name in project.databases and (mount.path == UNUSED_VOLUME or any(_is_within(other, place) for other in of_servers)):
+            if name in project.databases and (mount.path == UNUSED_VOLUME or any(is_within(other, place) for other in of_servers)):
                 continue  # its data is restored through the server
             if owner or name in servers:
                 service = project.application.get_service(owner or name)
@@ -118,7 +119,7 @@ def is_used_by(project: Project, root: Root, container: str) -> bool:
     if root.kind == "container":
         return root.source == container
     places = map(_locate_mount, (mount for mount in project.mounts[container] if mount.source))
-    return any(_is_within(place, _locate(root)) or _is_within(_locate(root), place) for place in places)
+    return any(is_within(place, _locate(root)) or is_within(_locate(root), place) for place in places)
 
 
 def find_source(project: Project, root: Root) -> str:
@@ -147,8 +148,8 @@ def _locate_server_data(project: Project, servers: Iterable[str]) -> dict[str, s
                 path = "/"
             elif not _is_folder(project, name, path):  # a server also writes temporary files beside its own
                 path = posixpath.dirname(path)
-            places |= {_locate_mount(mount): name for mount in mounts if _is_within(mount.path, path)}
-            if above := [mount for mount in mounts if _is_within(path, mount.path)]:
+            places |= {_locate_mount(mount): name for mount in mounts if is_within(mount.path, path)}
+            if above := [mount for mount in mounts if is_within(path, mount.path)]:
                 mount = max(above, key=lambda mount: len(mount.path))
                 places[str(PurePosixPath(_locate_mount(mount), posixpath.relpath(path, mount.path)))] = name
     return places
@@ -161,7 +162,7 @@ def _refuse_protected(project: Project, root: Root) -> None:
             continue
         place = os.path.realpath(os.path.join(mount.host_path, root.top))
         for folder in list_protected_folders():
-            if _is_within(os.path.realpath(folder), place):
+            if is_within(os.path.realpath(folder), place):
                 hint = f"name only the folder with the data, such as {MOUNT_OPTION} {root.title}/uploads"
                 raise SetupError(f"{place} contains {folder}, where Splitbrain keeps its own files", UNTOUCHED, hint)
 
@@ -190,7 +191,7 @@ def _build_named_root(project: Project, name: str, service: str, path: str) -> R
     """Return the root for a folder of one container, on the innermost mount that contains it. Raise SetupError if it cannot be one."""
     with project.engine.translate_errors(f"inspecting {name}"):
         mounted = [each["Destination"] for each in project.engine.api.inspect_container(name).get("Mounts") or ()]
-    above = max((each for each in mounted if _is_within(path, each)), key=len, default="/")
+    above = max((each for each in mounted if is_within(path, each)), key=len, default="/")
     mount = next((each for each in project.mounts[name] if each.path == above), Mount("/", "container", name, ""))
     is_read_only = mount.path != above  # the project lists only writable mounts
     if path == "/" or is_read_only or mount.kind == "tmpfs" or not _is_folder(project, name, path):
@@ -219,7 +220,3 @@ def _locate(root: Root) -> str:
 
 def _locate_mount(mount: Mount) -> str:
     return str(PurePosixPath(mount.source, mount.subpath))
-
-
-def _is_within(path: str, folder: str) -> bool:
-    return PurePosixPath(path).is_relative_to(folder)

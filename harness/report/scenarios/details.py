@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator
 from itertools import accumulate
 
-from splitbrain.harness.core.util.formatting import escape_line, format_count
+from splitbrain.harness.core.util.formatting import escape_line, format_count, shorten
 from splitbrain.harness.report.outline import Part
 from splitbrain.harness.report.scenarios.facts import PATTERNS, Finding
 from splitbrain.harness.report.scenarios.sequence import Row, build_sequence
@@ -67,8 +67,3 @@ def _draw_arrow(row: Row, columns: dict[str, int]) -> str:
         cells[position] = STROKES.get(row.kind, "─")
     cells[tip] = {"lost": "✖", "held": "‖"}.get(row.kind, "▶" if step > 0 else "◀")
     return "".join(cells)
-
-
-def shorten(text: str, limit: int) -> str:
-    """Cut a text to `limit` characters."""
-    return text if len(text) <= limit else f"{text[: limit - 1]}…"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from xml.etree.ElementTree import Element, tostring
 
-from splitbrain.harness.core.util.formatting import escape_line, format_count
+from splitbrain.harness.core.util.formatting import escape_line, format_count, shorten
 from splitbrain.harness.report.pictures.svg import add, measure, start_figure
-from splitbrain.harness.report.scenarios.details import MAX_NAME_CHARS, shorten
+from splitbrain.harness.report.scenarios.details import MAX_NAME_CHARS
 from splitbrain.harness.report.scenarios.sequence import Row, build_sequence, is_step
 from splitbrain.harness.store.trials import TrialRecord
 

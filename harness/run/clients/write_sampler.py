@@ -21,7 +21,7 @@ import msgspec
 from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.write_samples import SAMPLE_EVENT, WriteSample
-from splitbrain.harness.history.keys import has_named_key
+from splitbrain.harness.history.keys import split_named_key
 from splitbrain.harness.run.workers.client_worker import ClientWorker
 from splitbrain.harness.store.events import EventLog
 
@@ -52,7 +52,7 @@ class Written(NamedTuple):
 
     def is_shown_by(self, read: Op) -> bool:
         """Return whether a successful read of its key shows it."""
-        found = read.value[0][2] if self.f == "append" else _split_key(read.value)[1]
+        found = read.value[0][2] if self.f == "append" else split_named_key(read.value)[1]
         return bool(found == self.value) if self.f == "write" else self.value in (found or ())
 
 
@@ -101,10 +101,10 @@ class WritePool:
 
     def is_overtaken(self, write: Written, read: Op) -> bool:
         """Return whether a read of a write's register shows a change of unknown outcome. That may land at any time, so nothing is lost."""
-        return _split_key(read.value)[1] in self._unsettled.get(write.key, ())
+        return split_named_key(read.value)[1] in self._unsettled.get(write.key, ())
 
     def _note_change(self, request: Op) -> None:
-        key, value = _split_key(request.value)
+        key, value = split_named_key(request.value)
         if request.f == "remove":
             self._removed.add(value)
         elif request.f not in ("read", "add", "txn") and self._is_lasting(key):
@@ -133,7 +133,7 @@ class WritePool:
         if op.f == "txn":  # the index must stand for a single append
             appends = [step for step in op.value if step[0] == "append"]
             return Written(op.index, *appends[0]) if len(appends) == 1 else None
-        key, value = _split_key(op.value)
+        key, value = split_named_key(op.value)
         if op.f == "add":
             return Written(op.index, "add", key, value)
         if op.f in ("write", "cas") and self._is_lasting(key):
@@ -239,10 +239,6 @@ class WriteSampler:
         while thread.is_alive():
             await asyncio.sleep(POLL_S)
         return reads
-
-
-def _split_key(value: Any) -> tuple[Any, Any]:
-    return (value["key"], value.get("value")) if has_named_key(value) else (None, value)
 
 
 def _spread(items: Sequence[Item], count: int) -> Sequence[Item]:

@@ -9,7 +9,6 @@ the crash left, so each kill or power cut under load or maintenance that is surv
 
 from __future__ import annotations
 
-import sys
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterable
@@ -26,7 +25,7 @@ from splitbrain.harness.core.protocols.maintenance import list_swept_actions
 from splitbrain.harness.core.protocols.points import Call
 from splitbrain.harness.core.protocols.target import get_limitations
 from splitbrain.harness.core.sweep import Case, Sweep
-from splitbrain.harness.core.util.formatting import escape_line, format_count
+from splitbrain.harness.core.util.formatting import format_count, print_progress
 from splitbrain.harness.core.verdict import Reason
 from splitbrain.harness.run.crashes.checks import describe_effect
 from splitbrain.harness.run.crashes.coverage import describe_load, describe_untraced
@@ -167,7 +166,9 @@ class Campaign:
         self._plan_activities(rehearsals)
         self._log.notes += self._planner.notes
         coverage = self._sweep.measure_coverage("")
-        _say(f"learned {format_count(coverage.points, 'point')}; {format_count(coverage.cases, 'crash', 'crashes')} to try at first")
+        print_progress(
+            f"learned {format_count(coverage.points, 'point')}; {format_count(coverage.cases, 'crash', 'crashes')} to try at first"
+        )
         return True
 
     def _list_activities(self, roles: Iterable[Role]) -> list[Crash]:
@@ -321,7 +322,7 @@ class Campaign:
         has_data = bool(session.acknowledged)
         failure = Failure(crash.describe(), crash, results.broken[0], describe_effect(results), history, self._previous, has_data)
         if all(other.description != failure.description for other in self._log.failures):
-            _say(f"{failure.description}: {failure.effect}")
+            print_progress(f"{failure.description}: {failure.effect}")
         self._log.failures.append(failure)
         self._store_log()
 
@@ -375,7 +376,3 @@ def _find_actual_crash(crash: Crash, missed: Reason | None) -> Crash:
     if is_missed_as(missed, NOT_PRODUCED):
         return replace(crash, fault="eio" if crash.then else "journal", part="")
     return replace(crash, fault="", then="")
-
-
-def _say(line: str) -> None:
-    print(escape_line(line), file=sys.stderr, flush=True)

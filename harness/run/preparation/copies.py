@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import sys
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
@@ -17,7 +16,7 @@ from splitbrain.harness.core.protocols.copies import Copy, CopyDiscarded, DiskRe
 from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.system_files import has_toml_suffix
 from splitbrain.harness.core.target_loading import load_target_class
-from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.util.formatting import print_progress
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import load_cluster_class, make_target
 from splitbrain.harness.store.schedule_commands import read_command_lines
@@ -38,7 +37,7 @@ def provide_copy(plan: Plan, is_application: bool = False) -> Iterator[Plan]:
         return
     _check_source(plan)
     if list_local_commands(plan.schedule) or plan.set_up:
-        _say("note: your commands get the copy's COMPOSE_PROJECT_NAME and COMPOSE_FILE, but nothing confines them to it")
+        print_progress("note: your commands get the copy's COMPOSE_PROJECT_NAME and COMPOSE_FILE, but nothing confines them to it")
     with contextlib.suppress(_DataMissed), _attach_to_copy(plan, is_application, plan.reuse_images) as attached:
         # Scenarios have no disk faults, and the first copy of a series has looked for the data.
         missed = {} if is_application or plan.reuse_images else _find_mountable_data(attached)
@@ -51,7 +50,7 @@ def provide_copy(plan: Plan, is_application: bool = False) -> Iterator[Plan]:
         try:
             attached = stack.enter_context(_attach_to_copy(replace(plan, found_data=plan.found_data | missed), reuse_images=True))
         except SetupError as error:  # an entry script may fail on a mount point, which is no fault of the project
-            _say(f"note: with those disks, {error.seen}; so the copy starts without them, and its disk faults will not count")
+            print_progress(f"note: with those disks, {error.seen}; so the copy starts without them, and its disk faults will not count")
             attached = stack.enter_context(_attach_to_copy(replace(plan, found_data={}), reuse_images=True))
         yield attached
 
@@ -69,7 +68,7 @@ def _find_mountable_data(plan: Plan) -> dict[str, tuple[str, ...]]:
 
 def _announce_second_start(missed: Mapping[str, Sequence[str]]) -> None:
     places = ", ".join(f"{service} has data in {' and '.join(folders)}" for service, folders in missed.items())
-    _say(f"note: {places}, which its disks missed, so the copy is started again; a volume there in your file saves that time")
+    print_progress(f"note: {places}, which its disks missed, so the copy is started again; a volume there in your file saves that time")
 
 
 @contextlib.contextmanager
@@ -88,7 +87,7 @@ def _attach_to_copy(plan: Plan, is_application: bool = False, reuse_images: bool
     if not is_application and _loads_databases_directly(plan):
         settings = settings._replace(required=plan.service)
     host = load_cluster_class(plan.cluster).copy_host
-    opening = open_copy(plan.copy_source, _say, settings) if host is None else host.open_copy(plan.copy_source)
+    opening = open_copy(plan.copy_source, print_progress, settings) if host is None else host.open_copy(plan.copy_source)
     with opening as copy, export_variables(copy.environment):
         attached = replace(plan, copy=_match_original(plan, copy))
         with contextlib.nullcontext() if is_application else _confine_clients(attached, copy):
@@ -100,7 +99,7 @@ def _match_original(plan: Plan, copy: Copy) -> Copy:
     from splitbrain.harness.run.preparation.live_settings import compare_live_settings, is_tested
     from splitbrain.harness.run.preparation.stored_settings import adopt_stored_settings
 
-    copy = compare_live_settings(plan, adopt_stored_settings(plan, copy, _say), _say)
+    copy = compare_live_settings(plan, adopt_stored_settings(plan, copy, print_progress), print_progress)
     return replace(copy, missing_settings=tuple(each for each in copy.missing_settings if is_tested(plan, each.service)))
 
 
@@ -119,7 +118,7 @@ def _confine_clients(plan: Plan, copy: Copy) -> contextlib.AbstractContextManage
 
     if not plan.target or has_toml_suffix(plan.target) or not has_own_clients(plan.target):
         return contextlib.nullcontext()
-    return keep_from_original(make_target(plan), copy, _say)
+    return keep_from_original(make_target(plan), copy, print_progress)
 
 
 def list_local_commands(schedule: str) -> list[str]:
@@ -134,7 +133,3 @@ def _check_source(plan: Plan) -> None:
             raise UsageError(f"the Compose file {os.path.relpath(file)} does not exist", "nothing was started", hint)
     if MASK_IN_COMMAND in plan.set_up:
         raise UsageError("the set-up command was stored without its password", "nothing was started", "give it again: --set-up COMMAND")
-
-
-def _say(line: str) -> None:
-    print(escape_line(line), file=sys.stderr, flush=True)
