@@ -10,6 +10,7 @@ from __future__ import annotations
 import shlex
 import tomllib
 from collections.abc import Collection, Mapping, Sequence
+from functools import cache
 from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -34,14 +35,12 @@ def match_known_finding(plan: Plan, results: Results) -> Known | None:
     """Return the known finding that matches the most settings of this run, or None."""
     if plan.attach:  # the plan does not have the settings of an attached system
         return None
-    from splitbrain.harness.check.known.findings import read_findings  # lazy, since most verdicts are valid
-
     exercised: set[str] = {kind for kind, facts in (results.coverage.get("faults") or {}).items() if facts["exercised"]}
     best: tuple[int, Known] | None = None
-    for finding in read_findings(find("findings", "shipped")):
-        risky, safe = RunArguments(finding.risky), RunArguments(finding.safe)
-        if not _has_settings(plan, finding) or not set(finding.finds) <= set(results.counts):
+    for finding in _read_shipped_findings():
+        if not set(finding.finds) <= set(results.counts) or not _has_settings(plan, finding):
             continue
+        risky, safe = RunArguments(finding.risky), RunArguments(finding.safe)
         kinds = risky.list_fault_kinds()
         # If the finding's faults did not cause this run's anomalies, it applies only if it has a description `without_faults`.
         caused_by_faults = not kinds or (kinds <= exercised and _coincides_with_faults(results, finding.finds, kinds))
@@ -61,6 +60,13 @@ def match_known_finding(plan: Plan, results: Results) -> Known | None:
                 known.replay, known.control = [], []
             best = len(risky.options), known
     return best[1] if best is not None else None
+
+
+@cache
+def _read_shipped_findings() -> Sequence[Finding]:
+    from splitbrain.harness.check.known.findings import read_findings  # lazy, since most verdicts are valid
+
+    return read_findings(find("findings", "shipped"))
 
 
 def _contradicts_fixes(finding: Finding, changed: Collection[str], results: Results) -> bool:
