@@ -12,6 +12,7 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.report.text import format_verdict
 from splitbrain.harness.store.results import combine_verdicts
 from tests.checkers.end_state_logs import NODES, Log, S
+from tests.ci.sampling import list_seeds
 
 
 def random_run(dice):
@@ -71,7 +72,7 @@ def by_definition(history, final):
     }
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", list_seeds(range(8), quick=3))
 def test_final_counts_match_the_definitions(seed):
     seen = {"on_no_node": 0, "on_some_nodes": 0, "late": 0, "unacknowledged": 0}
     for number in range(150):

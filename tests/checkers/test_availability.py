@@ -85,8 +85,8 @@ def test_it_agrees_with_the_oracle():
     assert sum(map(compare_with_oracle, range(60))) > 60
 
 
-def test_no_verdict_and_no_precision_contradicts_the_truth():
-    for seed in range(36):
+def test_no_verdict_and_no_precision_contradicts_the_truth(sample):
+    for seed in range(sample(36, quick=12)):
         comparisons, wrong_verdicts = compare_with_truth(seed)
         assert not wrong_verdicts and all(each.is_covered for each in comparisons), seed
         assert bool(comparisons[0].down_s) == bool(comparisons[0].true_s), seed
@@ -142,8 +142,8 @@ def test_answers_from_a_stale_copy_do_not_hide_refused_writes():
 
 @pytest.mark.parametrize("how", [REFUSE, HANG])
 @pytest.mark.parametrize("rate", [2, 10, 100])
-def test_the_true_outage_is_within_the_stated_precision(how, rate):
-    for seed in range(8):
+def test_the_true_outage_is_within_the_stated_precision(how, rate, sample):
+    for seed in range(sample(8, quick=3)):
         length = Random(seed).uniform(3, 9)
         _, (row,) = check(kill_n1(seconds=20).add_load(down(5, 5 + length, how), rate, seed=seed))
         assert abs(row.writes.down_s - length) <= row.writes.precision_s + 0.02
@@ -348,8 +348,8 @@ def test_a_final_read_shows_recovery_unless_it_goes_around_the_proxy(nodes, vali
 @pytest.mark.parametrize(
     ("make", "valid"), [(on_lasting_keys, False), (on_changing_keys, "unknown"), (in_transactions, "unknown"), (on_new_keys, "unknown")]
 )
-def test_a_shard_that_never_returns_is_not_valid(make, valid):
-    for seed in range(4):
+def test_a_shard_that_never_returns_is_not_valid(make, valid, sample):
+    for seed in range(sample(4)):
         assert check(kill_n1().add_load(down(5, 99, only=is_on_first_shard), 30, make, seed))[0].valid == valid
 
 

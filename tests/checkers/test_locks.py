@@ -113,10 +113,10 @@ LOCKS = {"mutex": 0.95, "anyones-mutex": 0.75, "fenced-mutex": 0.95, "lease": 0.
 
 
 @pytest.mark.parametrize("name", LOCKS)
-def test_the_named_operations_alone_have_no_order(name):
+def test_the_named_operations_alone_have_no_order(name, sample):
     thing, model, settings = oracle.ORACLE_OBJECTS[name]
     plain = invalid = 0
-    for seed in range(600):
+    for seed in range(sample(600, quick=150)):
         recorded = oracle.random_history(random.Random(f"lock {name} {seed}"), name)
         for anomaly in Linearizable(model, **settings).check(recorded, CheckContext(expected="linearizable")).anomalies:
             invalid += 1
@@ -126,4 +126,4 @@ def test_the_named_operations_alone_have_no_order(name):
             alone = [op for op in oracle.operations(recorded) if op.call in named]
             assert len(alone) == len({*named}) and not oracle.linearizable(alone, thing), (seed, anomaly.message, json.dumps(named))
             assert {*named} <= {*anomaly.ops}
-    assert invalid > 100 and plain >= LOCKS[name] * invalid, (plain, invalid)
+    assert invalid > sample(100, quick=25) and plain >= LOCKS[name] * invalid, (plain, invalid)

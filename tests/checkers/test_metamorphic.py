@@ -140,14 +140,14 @@ WRITERS = {"ours.jsonl": write_history, "bare.jsonl": write_bare, "array.json": 
 
 
 @pytest.mark.parametrize("large", [False, True], ids=["ordinary", "as large ones"])
-def test_every_format_and_reader_gives_the_same_verdict(tmp_path, monkeypatch, large):
+def test_every_format_and_reader_gives_the_same_verdict(tmp_path, monkeypatch, large, sample):
     """Large files are read as arrays; here small ones are, too, wherever they are of the usual kind."""
     if large:
         monkeypatch.setattr(jsonl, "LARGE_TXNS", 0)
         monkeypatch.setattr(jepsen_edn, "MIN_TXN_COLUMN_BYTES", 0)
         monkeypatch.setattr(lists, "MIN_OPS_FOR_ARRAYS", 0)
     arrays = 0
-    for seed in range(100, 150):
+    for seed in range(100, 100 + sample(50, quick=15)):
         name, history, model, rng = sample_case(seed)
         if rng.random() < 0.3:
             history = renamed(history, KEYS.__getitem__, lambda v: ODD_VALUES[v] if v < len(ODD_VALUES) else ["odd", v])
@@ -157,7 +157,7 @@ def test_every_format_and_reader_gives_the_same_verdict(tmp_path, monkeypatch, l
             read = read_history(tmp_path / file)
             arrays += read.txns is not None
             assert ask(name, read, model) == claims, (seed, file)
-    assert (arrays > 50) is large
+    assert (arrays > sample(50, quick=15)) is large
 
 
 def registers(mops, store, stale):
@@ -180,9 +180,9 @@ def interleave_histories(history, others, rng):
     return renumber(ops)
 
 
-def test_a_valid_history_beside_another_one_changes_nothing():
+def test_a_valid_history_beside_another_one_changes_nothing(sample):
     company = {"list-append": valid_history(60, 1), "rw-register": simulate_clients("w", registers, 60, 1, 12, 8, 24, 0.0)}
-    for seed in range(200, 300):
+    for seed in range(200, 200 + sample(100, quick=30)):
         name, history, model, rng = sample_case(seed)
         alone, beside = ask(name, history, model), ask(name, interleave_histories(history, company[name], rng), model)
         if alone.valid == "unknown":  # nothing was read: now something was

@@ -42,9 +42,9 @@ def test_unlimited_and_beam_passes_match_the_oracle(name, monkeypatch):
 
 
 @pytest.mark.parametrize("name", ["counter", "multi-register", "observing-register", "deque"])
-def test_windows_that_begin_mid_history_pass_verification(name, monkeypatch):
+def test_windows_that_begin_mid_history_pass_verification(name, monkeypatch, sample):
     monkeypatch.setattr(shrinking, "SMALL_WINDOW_OPS", 0)
-    for i in range(300):
+    for i in range(sample(300, quick=75)):
         history = oracle.random_history(random.Random(f"middle {name} {i}"), name)
         assert not compare(history, name).differences, (name, i)
 

@@ -50,9 +50,9 @@ def check_arrays_and_plain(path, question, monkeypatch):
 
 
 @pytest.mark.parametrize("txns", [False, True], ids=["registers", "lists"])
-def test_keys_checked_in_parallel_match_plain(txns, tmp_path, monkeypatch):
+def test_keys_checked_in_parallel_match_plain(txns, tmp_path, monkeypatch, sample):
     path, verdicts = tmp_path / "history.jsonl", set()
-    for seed in range(60):
+    for seed in range(sample(60, quick=15)):
         path.write_text("".join(json.dumps(op) + "\n" for op in generate_ops(random.Random(seed), txns, 50)))
         by_arrays, plain = check_arrays_and_plain(path, CheckRequest(), monkeypatch)
         assert by_arrays == plain, seed

@@ -77,9 +77,9 @@ def test_failed_writes_force_no_order():
     assert "fractured-read" not in compare(renumber(ops))
 
 
-def test_both_paths_suggest_the_same_initial_values():
+def test_both_paths_suggest_the_same_initial_values(sample):
     suggested = 0
-    for seed in range(150):
+    for seed in range(sample(150, quick=45)):
         rng = random.Random(seed)
         history = corrupt_history(valid_history(rng.randint(5, 40), seed, clients=3, keys=4), rng)
         anomalies = check_register_txns(read_register_txns(history), STRICT).anomalies
@@ -87,7 +87,7 @@ def test_both_paths_suggest_the_same_initial_values():
             found = conventions._find_initial_candidates(History(list(history.ops)), anomalies, initial)
             assert conventions._find_initial_candidates(with_file_columns(history), anomalies, initial) == found, (seed, initial)
             suggested += len(found)
-    assert suggested > 50
+    assert suggested > sample(50, quick=15)
 
 
 def test_both_paths_limit_null_reader_pairs_alike(monkeypatch):

@@ -6,9 +6,10 @@ import pytest
 
 from testkit.checkers import oracle_rw_register as oracle
 from testkit.checkers.compare_rw_register import compare
+from tests.ci.sampling import list_seeds
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", list_seeds(range(4), quick=2))
 def test_checker_agrees_with_oracle_on_random_histories(seed):
     compared = []
     for i in range(150):

@@ -21,6 +21,7 @@ from splitbrain.harness.history.history import History
 from testkit.checkers.oracle_rw_register import find_holding_models, random_history
 from tests.checkers.list_append_examples import serial
 from tests.checkers.rw_register_examples import ONE_OF_EACH, valid_history
+from tests.ci.sampling import list_seeds
 
 
 def columns_of(history):
@@ -34,7 +35,7 @@ def with_columns(history):
     return read
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", list_seeds(range(3)))
 def test_order_is_found_only_if_the_oracle_has_one(seed):
     outcomes = {True: 0, False: 0}
     for i in range(250):

@@ -64,13 +64,13 @@ def test_a_name_means_the_same_in_every_format(tmp_path, capsys, form, txns, vio
 @pytest.mark.parametrize("header", [{}, {"order": "session"}], ids=["timed", "sessions"])
 @pytest.mark.parametrize("form", ["lists", "registers"])
 @pytest.mark.parametrize("model", MODELS)
-def test_verdicts_agree_with_brute_force(model, form, header, monkeypatch):
+def test_verdicts_agree_with_brute_force(model, form, header, monkeypatch, sample):
     monkeypatch.setattr("splitbrain.checkers.list_append.session_causes.BITS_PER_PASS", 2)
     checker, judge = (ListAppend, judge_lists) if form == "lists" else (RwRegister, judge_registers)
     if header and form == "registers":
         checker = Serial if model == "sequential" else WeakIsolation
     outcomes = Counter()
-    for seed in range(SEEDS):
+    for seed in range(sample(SEEDS, quick=60)):
         txns = draw_list_txns(Random(seed))
         txns = txns if form == "lists" else to_registers(txns)
         verdict = check_and_verify(checker(model), build_history(txns, header), CheckContext(expected=model))

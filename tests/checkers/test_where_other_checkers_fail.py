@@ -76,9 +76,9 @@ def test_4_a_fractured_read_without_a_version_order():
 
 
 @pytest.mark.parametrize("size", [100, 300, 3000])
-def test_5_linearizable_keys_of_a_strictly_serializable_history(tmp_path, size):
+def test_5_linearizable_keys_of_a_strictly_serializable_history(tmp_path, size, sample):
     """Elle: false cyclic-versions in half of the runs."""
-    for seed in range(4):
+    for seed in range(sample(4)):
         write_txns(tmp_path / "h.jsonl", "rw", size, clients=5, seed=seed)
         question = CheckRequest(as_model="rw-register", options={"linearizable_keys": True})
         results = check_path(tmp_path / "h.jsonl", question)

@@ -38,19 +38,26 @@ def write_suite(folder, body):
     (folder / "tests" / "test_it.py").write_text(SUITE + body)
 
 
+def costly(*values):
+    """Return a case that only CI runs, since each starts pytest."""
+    return pytest.param(*values, marks=pytest.mark.costly)
+
+
 TIMING = "@pytest.mark.timing\ndef test_it(tmp_path):\n    "
 
 
 @pytest.mark.parametrize(
     ("body", "code", "printed"),
     [
-        (TIMING + "assert not FIRST", 0, "retried: tests/test_it.py::test_it: passed"),
-        (TIMING + "valid = run(tmp_path, 'a', 'unknown', True)\n    assert valid is True", 0, "first try: unknown"),
-        ("def test_it():\n    assert not FIRST", 1, "it is not marked `timing`"),
+        costly(TIMING + "assert not FIRST", 0, "retried: tests/test_it.py::test_it: passed"),
+        costly(TIMING + "valid = run(tmp_path, 'a', 'unknown', True)\n    assert valid is True", 0, "first try: unknown"),
+        costly("def test_it():\n    assert not FIRST", 1, "it is not marked `timing`"),
         (TIMING + "valid = run(tmp_path, 'a', False, True)\n    assert valid is True", 1, "it failed on a verdict"),
-        (TIMING + "valid = run(tmp_path, 'a', True, False)\n    assert valid is False", 1, "it failed on a verdict"),
-        (TIMING + "assert run(tmp_path, 'a', False, True) == run(tmp_path, 'b', 'unknown', True)", 1, "a wrong verdict is not forgiven"),
-        (TIMING + "assert False", 1, "failed again"),
+        costly(TIMING + "valid = run(tmp_path, 'a', True, False)\n    assert valid is False", 1, "it failed on a verdict"),
+        costly(
+            TIMING + "assert run(tmp_path, 'a', False, True) == run(tmp_path, 'b', 'unknown', True)", 1, "a wrong verdict is not forgiven"
+        ),
+        costly(TIMING + "assert False", 1, "failed again"),
     ],
     ids=["slow machine", "unknown", "unmarked", "false alarm", "miss", "false alarm beside unknown", "twice"],
 )
@@ -70,10 +77,10 @@ def test_wrong_verdict_is_not_retried():
 @pytest.mark.parametrize(
     ("body", "code"),
     [
-        ("@pytest.mark.skipif(True, reason='no recorded histories here')\ndef test_it(): pass", 1),
+        costly("@pytest.mark.skipif(True, reason='no recorded histories here')\ndef test_it(): pass", 1),
         ("def test_it(): pytest.skip('no Go here')", 1),
-        ("pytest.importorskip('not_installed')\ndef test_it(): pass", 2),
-        ("def test_it(): pytest.skip('no IPv6 here')", 0),
+        costly("pytest.importorskip('not_installed')\ndef test_it(): pass", 2),
+        costly("def test_it(): pytest.skip('no IPv6 here')", 0),
     ],
 )
 def test_skip_for_missing_software_fails(tmp_path, body, code):
@@ -86,10 +93,10 @@ def test_skip_for_missing_software_fails(tmp_path, body, code):
     ("statement", "outcome"),
     [
         ("subprocess.run(['no-such-server'])", "skipped"),
-        ("require_program('no-such-server')", "skipped"),
-        ("subprocess.run(['./no-such-server'])", "failed"),  # the test should have built it
-        ("open('no-such-server')", "failed"),
-        ("eval('run([name])', {'__name__': 'splitbrain.cli', 'run': subprocess.run, 'name': 'no-such-server'})", "failed"),
+        costly("require_program('no-such-server')", "skipped"),
+        costly("subprocess.run(['./no-such-server'])", "failed"),  # the test should have built it
+        costly("open('no-such-server')", "failed"),
+        costly("eval('run([name])', {'__name__': 'splitbrain.cli', 'run': subprocess.run, 'name': 'no-such-server'})", "failed"),
     ],
     ids=["by name", "required", "own file", "no program", "started by Splitbrain"],
 )
@@ -119,12 +126,12 @@ MARKED = [*IN_GATE, "docker", "kubernetes", "long", "slow_long", "cluster_slow",
     ("words", "selected"),
     [
         ("", ["timing"]),
-        ("tests", ["timing"]),
+        costly("tests", ["timing"]),
         ("--ci", IN_CI),
-        ("--ci --gate", IN_GATE),
-        ("--all", MARKED),
-        ("tests/test_it.py", MARKED),
-        ("--ci tests/test_it.py", IN_CI),
+        costly("--ci --gate", IN_GATE),
+        costly("--all", MARKED),
+        costly("tests/test_it.py", MARKED),
+        costly("--ci tests/test_it.py", IN_CI),
     ],
 )
 def test_markers_decide_the_tier(tmp_path, words, selected):

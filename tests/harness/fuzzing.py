@@ -3,6 +3,7 @@
 import tempfile
 from pathlib import Path
 
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from splitbrain.harness.check.jobs.infer import infer_model
@@ -11,6 +12,19 @@ from splitbrain.harness.history.read import read_history
 
 FOLDER = tempfile.TemporaryDirectory()
 PATH = Path(FOLDER.name) / "history"
+
+
+def fuzz(count, *strategies, **named_strategies):
+    """Like Hypothesis's `given`, with `count` examples in CI, and a fifth of them in the quick tier."""
+
+    def make_test(check):
+        def test(sample):
+            limits = settings(max_examples=sample(count, quick=count // 5), deadline=None)
+            limits(given(*strategies, **named_strategies)(check))()
+
+        return test
+
+    return make_test
 
 
 def assert_one_line_error(error):

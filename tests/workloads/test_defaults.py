@@ -5,6 +5,7 @@ import pytest
 from splitbrain.harness.core.registry import list_registered
 from testkit.twins.defaults import CAUGHT, REPORTED, SILENT, play_defaults, try_broken, try_correct
 from testkit.twins.table import TWINS
+from tests.ci.sampling import list_seeds
 
 
 def test_every_workload_has_a_twin():
@@ -22,7 +23,7 @@ def test_defaults_exercise_all_that_the_workload_declares(name, nodes):
     assert (verdict.valid, verdict.facts["not_exercised"]) == (True, []), verdict.reason
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", list_seeds([1, 2, 3]))
 @pytest.mark.parametrize("name", ["register, racy cas", "lock", "predicate-g2"])
 def test_a_race_on_one_node_is_caught(name, seed):
     assert try_broken(name, 1, seed)[0] == CAUGHT

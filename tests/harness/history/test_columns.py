@@ -60,10 +60,10 @@ def generate_ops(rng, values):
 
 @pytest.mark.parametrize("values", VALUES)
 @pytest.mark.parametrize("write", [as_ours, as_short, as_edn])
-def test_columns_match_general_reader(values, write, tmp_path):
+def test_columns_match_general_reader(values, write, tmp_path, sample):
     if write is as_edn and "keyed" in values:
         pytest.skip("a map as a value is unusual in EDN")
-    for seed in range(60):
+    for seed in range(sample(60, quick=15)):
         ops = generate_ops(random.Random(f"{values} {seed}"), values)
         data = b"".join(map(write, ops))
         columns = read_columns(data, 0)
@@ -179,9 +179,9 @@ FOREIGN_ENCODERS = {
 
 @pytest.mark.parametrize("values", ["plain", "keyed", "pairs", "answers"])
 @pytest.mark.parametrize("how", FOREIGN_ENCODERS)
-def test_files_of_other_tools_have_columns_too(how, values, tmp_path):
+def test_files_of_other_tools_have_columns_too(how, values, tmp_path, sample):
     taken = 0
-    for seed in range(40):
+    for seed in range(sample(40, quick=10)):
         rng = random.Random(f"{how} {values} {seed}")
         ops = [msgspec.structs.replace(op, time=1000 * op.index) for op in generate_ops(rng, values) if op.type != "info"]
         ops = [msgspec.structs.replace(op, index=at) for at, op in enumerate(ops)]
@@ -189,7 +189,7 @@ def test_files_of_other_tools_have_columns_too(how, values, tmp_path):
         if (columns := read_columns(data, 0)) is not None:
             taken += 1
             assert columns.ops(np.arange(len(ops))) == _read_lines(tmp_path, data).ops, data
-    assert taken == (0 if how == "a key beside" and values in ("keyed", "pairs") else 40)
+    assert taken == (0 if how == "a key beside" and values in ("keyed", "pairs") else sample(40, quick=10))
 
 
 @pytest.mark.slow

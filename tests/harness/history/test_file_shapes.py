@@ -153,14 +153,14 @@ CELL_ATOMS += JSON_ATOMS
 
 
 @pytest.mark.parametrize("field", ["value", "error", "exception", "Key"])
-def test_any_edn_is_read_or_rejected_alike(field, tmp_path):
+def test_any_edn_is_read_or_rejected_alike(field, tmp_path, sample):
     path, taken = tmp_path / "history", 0
-    for seed in range(2 * ROUNDS):
+    for seed in range(sample(2 * ROUNDS, quick=60)):
         rng = random.Random(f"{field} {seed}")
         lines = [f"{{:process {n}, :type :invoke, :f :put, :{field} {draw_text(rng, EDN_ATOMS, EDN_BRACKETS)}}}" for n in range(2)]
         path.write_text(rng.choice(["\n", "\r\n", " ", " ; :n1\n"]).join(lines))
         taken += read_both_ways(path)
-    assert taken > ROUNDS // 8
+    assert taken > sample(ROUNDS // 8, quick=3)
 
 
 @pytest.mark.parametrize(("end", "has_arrays"), [("[1 2)}", False), ("1/2}", True), ("1/2} #_", True)])
@@ -218,10 +218,10 @@ def test_any_fressian_is_read_or_rejected_alike(tmp_path):
 
 
 @pytest.mark.parametrize("form", ["%s", '["k",%s]', '{"key":"k","value":%s}', '{"value":%s,"key":"k"}', '%s,"key":1', "w", "append", "key"])
-def test_values_are_equal_alike_however_they_are_spelled(form, tmp_path, monkeypatch):
+def test_values_are_equal_alike_however_they_are_spelled(form, tmp_path, monkeypatch, sample):
     path, verdicts = tmp_path / "history", []
     twins = [*TWINS, "[1,2]", "[1, 2]", '{"a":1,"b":2}', '{"b":2, "a":1}', '{"key":1}']
-    for seed in range(ROUNDS // 2):
+    for seed in range(sample(ROUNDS // 2, quick=20)):
         rng = random.Random(f"{form} {seed}")
         at = rng.randrange(len(twins) - 1)
         written, seen = twins[at], twins[at + (rng.random() < 0.8)]

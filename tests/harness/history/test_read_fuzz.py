@@ -4,13 +4,13 @@ import json
 
 import msgspec
 import pytest
-from hypothesis import example, given, settings
+from hypothesis import example
 from hypothesis import strategies as st
 
 from splitbrain.harness.core.op import INFO
 from splitbrain.harness.history.formats import jsonl
 from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms, rewrite_as_json
-from tests.harness.fuzzing import EDN_TEXT, try_read
+from tests.harness.fuzzing import EDN_TEXT, fuzz, try_read
 from tests.harness.history_samples import ARRAY, JSONL, LOOSE, PLAIN_EDN, RECORDS
 
 LOG = "".join(f"INFO  jepsen.util - {n % 3}\t:{t}\t:write\t{n // 2}\n" for n in range(6) for t in [["invoke", "ok"][n // 3 % 2]])
@@ -34,8 +34,7 @@ TEXTS |= {"printed": PRINTED, "table": TABLE}
 LINES = {"jsonl", "loose", "plain", "log", "kv"}
 
 
-@settings(max_examples=200, deadline=None)
-@given(name=st.sampled_from(sorted(TEXTS)), at=st.floats(0, 1))
+@fuzz(200, name=st.sampled_from(sorted(TEXTS)), at=st.floats(0, 1))
 def test_truncation(name, at):
     data = TEXTS[name].encode()
     cut = data[: int(at * len(data))]
@@ -53,8 +52,8 @@ def test_truncation(name, at):
             assert history.notes
 
 
-@settings(max_examples=400, deadline=None)
-@given(
+@fuzz(
+    400,
     name=st.sampled_from(sorted(TEXTS)),
     changes=st.lists(
         st.tuples(st.floats(0, 1), st.sampled_from(["replace", "insert", "delete"]), st.binary(min_size=1, max_size=3)), max_size=4
@@ -79,8 +78,7 @@ def test_mutation(name, changes):
             assert len(history) + len(history.notes) + bool(history.header) == len(lines)
 
 
-@settings(max_examples=200, deadline=None)
-@given(st.binary(max_size=300))
+@fuzz(200, st.binary(max_size=300))
 @example(b"{:")
 @example(b'{"')
 @example(b"[{}]")
@@ -96,8 +94,7 @@ def test_garbage(data):
     try_read(data)
 
 
-@settings(max_examples=400, deadline=None)
-@given(EDN_TEXT)
+@fuzz(400, EDN_TEXT)
 def test_edn_garbage(text):
     at = 0
     try:
@@ -131,8 +128,7 @@ def edn(value):
     return f":{value}" if isinstance(value, str) else str(value)
 
 
-@settings(max_examples=300, deadline=None)
-@given(OPS)
+@fuzz(300, OPS)
 def test_json_rewrite_matches_edn_parser(ops):
     lines = [
         f"{{:index {i}, :type :{type_}, :process {process}, :f :{f}, :value {edn(value)}}}"
@@ -151,8 +147,7 @@ def test_json_rewrite_matches_edn_parser(ops):
     assert [op.value for op in history.ops if op.type != INFO] == [value for _, type_, _, value in ops if type_ != "info"]
 
 
-@settings(max_examples=100, deadline=None)
-@given(OPS)
+@fuzz(100, OPS)
 def test_json_lines_round_trip(ops):
     lines = [
         msgspec.json.encode({"index": i, "time": i, "process": p, "type": t, "f": f, "value": v}) for i, (p, t, f, v) in enumerate(ops)
@@ -174,8 +169,8 @@ REGISTERS = b"".join(
 )
 
 
-@settings(max_examples=400, deadline=None)
-@given(
+@fuzz(
+    400,
     header=st.booleans(),
     cut=st.floats(0, 1),
     changes=st.lists(

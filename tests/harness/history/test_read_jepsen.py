@@ -4,7 +4,6 @@ import json
 import random
 
 import pytest
-from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from splitbrain.harness.check.checking import check_path
@@ -16,7 +15,7 @@ from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms
 from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
-from tests.harness.fuzzing import EDN_TEXT, PATH
+from tests.harness.fuzzing import EDN_TEXT, PATH, fuzz
 from tests.harness.history_samples import EXPECTED_OPS, PLAIN_EDN, to_rows, write_history_file
 
 PRINTED = """\
@@ -155,8 +154,7 @@ EDN = st.recursive(
 )
 
 
-@settings(max_examples=500, deadline=None)
-@given(st.one_of(EDN, EDN_TEXT, st.lists(EDN, max_size=3).map("\n".join)))
+@fuzz(500, st.one_of(EDN, EDN_TEXT, st.lists(EDN, max_size=3).map("\n".join)))
 def test_fast_edn_parser_matches_full_parser(text):
     found = []
     for parse in (parse_edn_values, lambda data: [value for _, value in parse_forms(data)]):
@@ -167,13 +165,13 @@ def test_fast_edn_parser_matches_full_parser(text):
     assert found[0] == found[1] and repr(found[0]) == repr(found[1])
 
 
-@settings(max_examples=300, deadline=None)
-@given(
+@fuzz(
+    300,
     st.recursive(
         st.sampled_from(["a", "b", "a b", "read", "r", 1, None]),
         lambda inner: st.one_of(st.lists(inner, max_size=3), st.dictionaries(st.sampled_from(["a", "b", "r", "key"]), inner, max_size=2)),
         max_leaves=8,
-    )
+    ),
 )
 def test_json_strings_survive_edn_round_trip(value):  # fmt: skip
     """Map keys are written as keywords, but must not make equal strings count as ambiguous."""

@@ -10,7 +10,7 @@ from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
 from splitbrain.harness.history.jepsen.fressian import FressianReader
 from splitbrain.harness.history.read import read_history
 from testkit.checkers.jepsen_file import FRESSIAN, STREAM, File, Key, Ref, encode_fressian, encode_ops, encode_run
-from tests.harness.fuzzing import try_read
+from tests.harness.fuzzing import fuzz, try_read
 from tests.harness.history_samples import EXPECTED_OPS, to_rows, write_history_file
 
 OPS = [(i, time, Key(process) if isinstance(process, str) else process, *rest) for i, time, process, *rest in EXPECTED_OPS]
@@ -86,8 +86,7 @@ VALUES = st.recursive(
 )  # fmt: skip
 
 
-@settings(max_examples=300, deadline=None)
-@given(VALUES)
+@fuzz(300, VALUES)
 def test_fressian_values_round_trip(value):
     data = encode_fressian(value)
     assert repr(FressianReader(data, 0, len(data)).read()) == repr(value)

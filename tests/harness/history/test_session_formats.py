@@ -6,7 +6,6 @@ from pathlib import Path
 from struct import pack
 
 import pytest
-from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from splitbrain.harness.check.jobs.infer import infer_model
@@ -15,6 +14,7 @@ from splitbrain.harness.history.arrays.session_columns import get_session_column
 from splitbrain.harness.history.formats import awdit, plume
 from splitbrain.harness.history.formats import cobra as cobra_format
 from splitbrain.harness.history.read import read_history
+from tests.harness.fuzzing import PATH, fuzz
 
 CORPORA = Path(__file__).resolve().parents[4] / "shared" / "corpora"
 INITIAL, NULL = 0xBEBEEBEE, 0xDEADBEEF
@@ -321,16 +321,14 @@ def test_many_sessions_and_transactions_are_grouped(monkeypatch, tmp_path):
     assert history.ops[:] == plume.read_lines(tmp_path, data).ops
 
 
-@settings(max_examples=300, deadline=None)
-@given(st.sampled_from(["plume", "awdit", "dbcop"]), st.binary(max_size=200), st.integers(0, 400))
-def test_garbage_gives_history_or_one_line_error(tmp_path_factory, format, garbage, at):
+@fuzz(300, st.sampled_from(["plume", "awdit", "dbcop"]), st.binary(max_size=200), st.integers(0, 400))
+def test_garbage_gives_history_or_one_line_error(format, garbage, at):
     data = {"plume": b"w(1,5,2,7)\nr(1,5,1,8)\n" * 3, "awdit": b"w 1 5\n-----\nr 1 5\n=====\n" * 3, "dbcop": DBCOP_FILE}[format]
-    path = tmp_path_factory.mktemp("garbage") / "history"
-    path.write_bytes((data[: at % len(data)] + garbage + data[at % len(data) :]) or b"w")
+    PATH.write_bytes((data[: at % len(data)] + garbage + data[at % len(data) :]) or b"w")
     for name in (format, "auto"):
         seen = "a history"
         try:
-            infer_model(read_history(path, name))
+            infer_model(read_history(PATH, name))
         except HistoryError as error:
             seen = error.seen
         assert seen and "\n" not in seen

@@ -103,12 +103,12 @@ def assert_nodes_are(nodes, values):
 
 
 @pytest.mark.parametrize("dialect", ["ours", "another tool", "key field", "final", "seconds"])
-def test_table_matches_general_reader(dialect, monkeypatch):
+def test_table_matches_general_reader(dialect, monkeypatch, sample):
     for module in (pieces, nodes_module):
         monkeypatch.setattr(module, "MIN_PIECE_BYTES", 300)
         monkeypatch.setattr(module, "count_cores", lambda: 3)
     header = b'{"splitbrain":1}\n' if dialect == "ours" else b""
-    for seed in range(40):
+    for seed in range(sample(40, quick=10)):
         data = header + random_lines(random.Random(f"{dialect} {seed}"), dialect)
         table, history = read_table(data, len(header), ours=bool(header)), _read_lines(Path(), data)
         ops, everything = history.ops, np.arange(len(history))

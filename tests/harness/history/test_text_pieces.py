@@ -15,9 +15,9 @@ def small_pieces(monkeypatch):
     monkeypatch.setattr(pieces, "count_cores", lambda: 4)
 
 
-def test_plume_pieces_match_general_reader():
+def test_plume_pieces_match_general_reader(sample):
     rng = random.Random(1)
-    for _ in range(600):
+    for _ in range(sample(600, quick=120)):
         txns = [(rng.randrange(3), rng.choice([-1, number, number, number, 0])) for number in range(rng.randrange(1, 8))]
         txns.sort(key=rng.choice([lambda txn: txn[0], lambda txn: 0]))
         lines = [f"{rng.choice('rw')}({rng.randrange(3)},{rng.randrange(3)},{session},{txn})" for session, txn in txns for _ in range(2)]

@@ -133,9 +133,9 @@ def has_same_ops(found, history):
 
 @pytest.mark.parametrize("edn", [False, True], ids=["jsonl", "edn"])
 @pytest.mark.parametrize("registers", [False, True], ids=["lists", "registers"])
-def test_columns_match_general_reader(edn, registers):
+def test_columns_match_general_reader(edn, registers, sample):
     taken = 0
-    for seed in range(120):
+    for seed in range(sample(120, quick=30)):
         rng = random.Random(seed)
         ours = not edn and seed % 2 == 0
         data = (HEADER if ours else b"") + generate_text(rng, edn=edn, registers=registers, ours=ours)
@@ -145,7 +145,7 @@ def test_columns_match_general_reader(edn, registers):
         taken += 1
         assert has_same_ops(found, history), seed
         assert normalize_empty_lists(decode_transactions(found)) == normalize_empty_lists(expected_txns(history, registers)), seed
-    assert taken > 80, taken
+    assert taken > sample(80, quick=20), taken
 
 
 @pytest.mark.slow

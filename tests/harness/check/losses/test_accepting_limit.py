@@ -9,6 +9,7 @@ from splitbrain.harness.cli.main import main
 from splitbrain.harness.report.brief import format_brief
 from splitbrain.harness.report.brief_history import build_brief_parts
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun, isolate
+from tests.ci.sampling import list_seeds
 
 
 def store_run(folder, *lost, isolated=(5, 12), down=(20, 22)):
@@ -37,7 +38,7 @@ def test_the_printed_option_accepts_the_loss(tmp_path, lost, limit):
     assert main(["check", str(folder), "--max-loss", limit]) == 0
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", list_seeds(range(12), quick=4))
 def test_it_also_accepts_the_losses_of_two_faults_that_may_adjoin(tmp_path, seed):
     rng = Random(seed)
     healed = rng.uniform(7, 14)
