@@ -54,6 +54,42 @@ PLAN_NAME = re.compile(r"(^|[._])(plan|located)$")
 # A verdict is a decision's, a copy of another, or missing. Only a checker's own, which is called `verdict`, may be set freely.
 DECIDED = re.compile(r".*(\.valid|\['valid'\])|None")
 CHECKER_VERDICT_EDITOR = "harness/core/checker_rulings.py"
+# What is known about one system belongs in its folder in targets/. These may name systems, since they must work without a target.
+SYSTEM_NAMERS = (
+    # The observers and backups of an application's stores
+    "harness/recording/",
+    "harness/scenarios/",
+    # Tables of well-known products, and heuristics for any container
+    "harness/clusters/application_map.py",
+    "harness/clusters/attached/data_folders.py",
+    "harness/clusters/attached/restart_risks.py",
+    "harness/clusters/docker/copies/data_services.py",
+    "harness/clusters/docker/copies/outside_hosts.py",
+    "harness/clusters/docker/copies/user_commands.py",
+    "harness/clusters/known_stores.py",
+    "harness/clusters/known_tools.py",
+    "harness/clusters/kubernetes/add_ons.py",
+    "harness/clusters/kubernetes/faults/restarts.py",
+    "harness/clusters/services.py",
+    "harness/core/util/proxies.py",
+    # The syntax of passwords and URLs
+    "harness/cli/commands/url_commands.py",
+    "harness/cli/run_modes.py",
+    "harness/core/masking.py",
+    "harness/core/password_syntax.py",
+    "harness/core/url_dialects.py",
+    "harness/core/urls.py",
+    # Client libraries, and Maelstrom's workload `kafka`
+    "harness/cli/commands/maelstrom_command.py",
+    "harness/clusters/docker/images.py",
+    "harness/core/registry.py",
+    "harness/report/maelstrom_terms.py",
+    "harness/run/preparation/own_clients.py",
+)
+DATABASES = [path.parent.name for path in TOP.glob("targets/*/__init__.py") if re.search(r"\(\w*Database\):", path.read_text())]
+SYSTEM_NAME = re.compile(
+    rf"(?<![a-z0-9])({'|'.join(DATABASES)}|galera|mongo|mysql|patroni|repmgr|valkey)(d|ql)?(?![a-z0-9])", re.IGNORECASE
+)
 
 
 def find_problems(path: Path) -> list[str]:
@@ -80,11 +116,24 @@ def find_problems(path: Path) -> list[str]:
         found += find_plan_edits(where, nodes)
     if where.parts[0] == "harness" and re.search(r"\bvalid\b|Results\(", text) and str(where) != CHECKER_VERDICT_EDITOR:
         found += find_verdict_edits(where, nodes)
+    if where.parts[0] == "harness" and not str(where).startswith(SYSTEM_NAMERS) and SYSTEM_NAME.search(text):
+        found += find_system_names(where, text)
     if where.parts[0] == "nemeses" and re.search(LABELS["fault"][0], text):
         missing = [label for label in LABELS["fault"][1] if f"\n{label} " not in opening]
         if missing:
             found.append(f"{where}: its opening lacks {', '.join(missing)}")
     return found
+
+
+def find_system_names(where: Path, text: str) -> list[str]:
+    """Return each line whose code has a system's name. A comment or a sentence may have one, as an example."""
+    lines = set()
+    for node in ast.walk(ast.parse(text)):
+        if isinstance(node, ast.Name | ast.Attribute | ast.Constant):
+            word = node.id if isinstance(node, ast.Name) else node.attr if isinstance(node, ast.Attribute) else str(node.value)
+            if SYSTEM_NAME.search(word) and not re.search(r"\w \w", word):
+                lines.add(node.lineno)
+    return [f"{where}:{line}: let the system's target declare this (CONTRIBUTING.md, A system)" for line in sorted(lines)]
 
 
 def find_verdict_edits(where: Path, nodes: list[ast.stmt]) -> list[str]:

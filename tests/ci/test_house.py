@@ -101,3 +101,18 @@ def test_a_function_may_edit_a_plan_that_it_has_made(lint, body):
 )
 def test_a_verdict_must_come_from_a_decision(lint, statement, is_allowed):
     assert len(lint({"a.py": f"def f():\n    {statement}"}, "harness")) == (0 if is_allowed else 1)
+
+
+@pytest.mark.parametrize(
+    ("file", "source", "is_rejected"),
+    [
+        ("run/steps.py", 'is_special = program == "kafka"', True),
+        ("run/steps.py", 'FOLDERS = {"mysqld": "/var/lib/data"}', True),
+        ("run/steps.py", "password = variables[REDIS_PASSWORD]", True),
+        ("run/steps.py", 'hint = "name a target, such as etcd"  # or Redis', False),
+        ("run/steps.py", "redistribute(consulted)", False),
+        ("core/password_syntax.py", 'PROGRAMS = ["redis-cli"]', False),
+    ],
+)
+def test_only_listed_files_of_the_harness_may_name_a_system_in_their_code(lint, file, source, is_rejected):
+    assert bool(lint({file: source}, "harness")) is is_rejected
