@@ -18,6 +18,8 @@ from splitbrain.harness.clusters.node_versions import site_for_version
 from splitbrain.harness.clusters.recipes import cache_root
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site, Target
+from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.targets.database import Database
 
 DEBIAN_13 = "debian:trixie-slim"
 
@@ -85,7 +87,7 @@ def start_rabbitmq_4(programs: Path, target: Target, node: Node, site: Site) -> 
 
 
 STREAM = {"queue": "stream"}
-SYSTEMS: Mapping[str, System] = {
+CHOSEN: Mapping[str, System] = {
     "quorum_store": System("quorum_store"),
     "order_service": System("order_service"),
     "postgres-old": System("postgres", "docker"),
@@ -116,3 +118,13 @@ SYSTEMS: Mapping[str, System] = {
     "rabbitmq-stream-old": System("rabbitmq", "docker", STREAM),
     "rabbitmq-stream-new": System("rabbitmq", options=STREAM, adapt=use_conda("rabbitmq-server", start_rabbitmq_4)),
 }
+
+
+def list_other_systems() -> dict[str, System]:
+    """Return a row for each database that can start its nodes, and has none above."""
+    chosen = {system.target for system in CHOSEN.values()}
+    others = {name: find("targets", name) for name in list_registered("targets") if name not in chosen}
+    return {name: System(name) for name, cls in others.items() if issubclass(cls, Database) and cls.recipe is not Database.recipe}
+
+
+SYSTEMS: Mapping[str, System] = {**CHOSEN, **list_other_systems()}

@@ -1,5 +1,6 @@
-"""What the brokers and coordination stores say about a run's writes, and two helpers of their preflight checks."""
+"""What the targets say about a run's writes, and two helpers of their preflight checks."""
 
+import re
 import socket
 
 import pytest
@@ -8,14 +9,16 @@ from splitbrain.harness.core.util.procfs import parse_sockets
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.targets.local_connections import count_local_connections
 from testkit.harness.decisions import decide_on
+from tests.targets.shipped import DATABASES
 from tests.targets.tls_servers import make_target
 
 
-@pytest.mark.parametrize("name", ["rabbitmq", "nats", "etcd", "consul", "zookeeper", "opensearch"])
+@pytest.mark.parametrize("name", DATABASES)
 def test_writes_and_statements_name_the_run_and_end_with_its_removal(name):
     target = make_target(name)
     statements = target.list_statements("abc123-")
-    assert "abc123" in target.list_writes("abc123-")[0] and "abc123" in " ".join(statements) and "delete" in statements[-1].lower()
+    assert "abc123" in target.list_writes("abc123-")[0] and "abc123" in " ".join(statements)
+    assert re.search("delete|drop|unlink", statements[-1].lower())
 
 
 def test_only_connections_to_that_address_are_counted():

@@ -17,9 +17,12 @@ from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preflight.promised import update_promise
 from splitbrain.harness.store.plan import Plan
 from tests.targets.promised_models import expected_model
+from tests.targets.shipped import DATABASES, SHIPPED
 
-SHIPPED = [name for name in list_registered("targets") if find("targets", name).__module__.startswith("splitbrain.targets.")]
-NON_SQL_TARGETS = ("consul", "etcd", "nats", "opensearch", "rabbitmq", "redis", "s3", "zookeeper")
+
+def has_promises_by_choice(cls):
+    """Return whether only options with fixed choices decide the promises. Those of other targets also depend on their servers."""
+    return all(option in cls.options and cls.options[option].choices for promise in cls.promises for option in promise.when)
 
 
 @pytest.mark.parametrize("name", SHIPPED)
@@ -34,7 +37,7 @@ def test_show_prints_every_promise_with_its_source(name, capsys):
         assert set(promise.subjects) <= {OBJECTS, TRANSACTIONS, *list_registered("workloads")}
 
 
-@pytest.mark.parametrize("name", NON_SQL_TARGETS)
+@pytest.mark.parametrize("name", [name for name in DATABASES if has_promises_by_choice(find("targets", name))])
 def test_some_promise_applies_to_every_option_combination(name):
     cls = find("targets", name)
     deciding = sorted({option for promise in cls.promises for option in promise.when})
