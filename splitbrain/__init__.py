@@ -8,6 +8,7 @@ Only these names are public and stable. Every module below `splitbrain` is priva
                  connection URLs: Url, Server; a store without a server: Embedded; a setting that a verdict can blame: Risk;
                  its replication: NotLeader, Shard, SnapshotLogs, Recycling; a full disk: FullDiskActions;
                  what it says about its settings: Limitations, SettingsReport
+    its fixes    ServerProgram, Repair, Change, FixWriter, Flags, Unwritable: what an installed target declares for `fix.yaml`
     invariants   over the status of a target's nodes: NeverDecreases, OneVotePerTerm, OneLeaderPerTerm, SameStateAtIndex; your own: Holds,
                  HoldsOverTime; their base class: StatusInvariant
     a workload   Workload, WorkloadContext, Completion, Require, CheckerSpec, Op, on_every_node, insist; modules: capabilities, generators
@@ -45,6 +46,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.errors import SetupError as SetupError
     from splitbrain.harness.core.errors import Unsupported as Unsupported
     from splitbrain.harness.core.errors import UsageError as UsageError
+    from splitbrain.harness.core.fixes import Change as Change
     from splitbrain.harness.core.fixes import Risk as Risk
     from splitbrain.harness.core.op import Op as Op
     from splitbrain.harness.core.options import Option as Option
@@ -77,6 +79,8 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.promise import OBJECTS as OBJECTS
     from splitbrain.harness.core.protocols.promise import TRANSACTIONS as TRANSACTIONS
     from splitbrain.harness.core.protocols.promise import Promise as Promise
+    from splitbrain.harness.core.protocols.repairs import Repair as Repair
+    from splitbrain.harness.core.protocols.server_programs import ServerProgram as ServerProgram
     from splitbrain.harness.core.protocols.shards import Shard as Shard
     from splitbrain.harness.core.protocols.site import Access as Access
     from splitbrain.harness.core.protocols.site import Node as Node
@@ -108,6 +112,9 @@ if TYPE_CHECKING:
     from splitbrain.harness.history.seen import Seen as Seen
     from splitbrain.harness.report.panel import Panel as Panel
     from splitbrain.harness.report.panel import RunData as RunData
+    from splitbrain.harness.run.overrides.errors import Unwritable as Unwritable
+    from splitbrain.harness.run.overrides.flags import Flags as Flags
+    from splitbrain.harness.run.overrides.writers import FixWriter as FixWriter
     from splitbrain.harness.scenarios.scenario import Scenario as Scenario
     from splitbrain.harness.scenarios.scenario import Trial as Trial
     from splitbrain.harness.testing.calls import Judged as Judged
@@ -147,6 +154,7 @@ _EXPORTS = {
         "RemovableSet ElementSet Queue AckQueue Stack PriorityQueue Counter Increments Lock LeasedLock GuardedLock Log TransactionalLog "
         "Watch WatchedKeys UniqueIds Echo Orders Replica ReplicatedRegister Directed methods missing own_name client_of is_blocking",
     ),
+    "Change": _Export("splitbrain.harness.core.fixes", "program settings caution obstacle"),
     "check": _Export("splitbrain.harness.testing.calls"),
     "CheckContext": _Export(
         "splitbrain.harness.check.interface.protocol",
@@ -185,6 +193,16 @@ _EXPORTS = {
         "points mechanisms cut pause kill stop owe start skew shape flap reset dns limit disk fail_call settle_disks undo heal traces",
     ),
     "FinalRead": _Export("splitbrain.harness.core.protocols.conditions", "f essential hint"),
+    "FixWriter": _Export(
+        "splitbrain.harness.run.overrides.writers",
+        "program flags write",
+        internal="changes_all servers memory_loss storing_setting adopt_data list_checks list_saves list_steps_before list_steps_after",
+    ),
+    "Flags": _Export(
+        "splitbrain.harness.run.overrides.flags",
+        "programs form other_modes",
+        internal="bitnami_apps bitnami_takes_arguments image_variables last_variable closed_scripts may_lack_shell",
+    ),
     "Format": _Export("splitbrain.harness.history.format", "title recognises operations read"),
     "FullDiskActions": _Export("splitbrain.harness.core.protocols.full_disk", "press resume age save"),
     "generators": _Export(
@@ -247,6 +265,7 @@ _EXPORTS = {
     "Recipe": _Export("splitbrain.harness.core.protocols.target", "apt wheels files python binaries base packages conda image"),
     "Recovery": _Export("splitbrain.harness.core.protocols.conditions", "essential hint"),
     "Recycling": _Export("splitbrain.harness.core.protocols.log_recycling", "held_by symptom risk"),
+    "Repair": _Export("splitbrain.harness.core.protocols.repairs", "line mechanism says action change cost is_fatal needs"),
     "Require": _Export("splitbrain.harness.core.protocols.checker_spec", "f where min_ok per_node"),
     "Result": _Export("splitbrain.harness.core.protocols.capabilities", "value ext"),
     "Risk": _Export("splitbrain.harness.core.fixes", "mechanisms says action options cost change"),
@@ -261,6 +280,12 @@ _EXPORTS = {
         "history clients fs values answers found written changes writes_micro_ops micro_op keyed_txns versioned adds counts",
     ),
     "Server": _Export("splitbrain.harness.core.urls", "host port options socket unapplied label socket_address is_loopback"),
+    "ServerProgram": _Export(
+        "splitbrain.harness.core.protocols.server_programs",
+        "name default_folders data_variable find_config list_config_files",
+        internal="images bitnami_apps inner_folder secret_variables starters joining_tools temporary_servers unseen_settings "
+        "outside_managers address_advice step_login read_login_files complete_launch is_joining guess_folders",
+    ),
     "Service": _Export("splitbrain.harness.core.protocols.target", "argv env files user"),
     "SettingsReport": _Export("splitbrain.harness.core.protocols.target_records", "caveats assumptions overrides"),
     "SetupError": _Export("splitbrain.harness.core.errors", "exit_code seen left way_out"),
@@ -298,6 +323,7 @@ _EXPORTS = {
     "undone": _Export("splitbrain.nemeses.shared.outcomes"),
     "Unsupported": _Export("splitbrain.harness.core.errors"),
     "UnsweptAction": _Export("splitbrain.harness.core.protocols.maintenance", "action"),
+    "Unwritable": _Export("splitbrain.harness.run.overrides.errors"),
     "Url": _Export(
         "splitbrain.harness.core.urls", "scheme user password hosts path parameters has_password driver check_parameters select_parameters"
     ),

@@ -20,11 +20,14 @@ MECHANISMS = (TORN_FILE, RESTART, FULL_DISK)
 class Repair(NamedTuple):
     """A known reason why a node stays broken.
 
-    line      what such a node logs
+    line       what such a node logs
     mechanism  what must have happened before: "restart" (any crash), "torn-file" (a power cut) or "full-disk"
-    says, action, change, cost  as in a `Risk`
-    is_fatal  no node gets past that line; otherwise it counts only on one that did not recover
-    needs     a setting that a recorded risk must ask for; the change is then to the nodes with that risk
+    says       what has happened to the node, in one sentence without a period
+    action     what to do, likewise
+    change     how a Compose override does that, or why none can
+    cost       what that costs, as a clause
+    is_fatal   no node gets past that line; otherwise it counts only on one that did not recover
+    needs      a setting that a recorded risk must ask for; the change is then to the nodes with that risk
     """
 
     line: re.Pattern[str]

@@ -35,7 +35,10 @@ class FixWriter:
     storing_setting: ClassVar[str] = ""
 
     def write(self, service: Service, settings: Sequence[str]) -> None:
-        """Give a service these settings, each as NAME=VALUE. Raise Unwritable if that cannot be done safely."""
+        """Give a service these settings, each as NAME=VALUE. Raise Unwritable if that cannot be done safely.
+
+        `service.set_variable(name, value)` sets a variable. `service.launch.config_path` is the file that `find_config` has found.
+        """
         if self.flags is None:
             raise Unwritable(f"no installed target can change the settings of {service.name}")
         set_by_flags(service, self.flags, settings)

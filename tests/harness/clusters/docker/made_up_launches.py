@@ -1,0 +1,32 @@
+"""Records the launches of containers that exist only as a description."""
+
+from unittest.mock import MagicMock
+
+from docker.errors import NotFound
+
+from splitbrain.harness.clusters.docker import launches
+from splitbrain.harness.core.protocols.target import Node
+
+CREATED = "2027-01-02T00:00:00Z"
+
+
+def record_launches(monkeypatch, nodes, processes, files, modified=CREATED):
+    """Return the fields of the event for these nodes. Each is a service of that name, and has these processes and files."""
+
+    def get_archive(container, path):
+        if path not in files:
+            raise NotFound(path)
+        return [], {"mtime": modified}
+
+    engine = MagicMock()
+    engine.api.inspect_container.return_value = {
+        "Id": "1",
+        "Image": "1",
+        "Created": CREATED,
+        "Config": {"Image": "db", "WorkingDir": "/srv"},
+    }
+    engine.api.inspect_image.return_value = {}
+    engine.api.get_archive = get_archive
+    monkeypatch.setattr(launches, "list_processes", lambda *_: processes)
+    monkeypatch.setattr(launches, "read_small_file", lambda engine, container, path, limit: files.get(path))
+    return launches.describe_launches(engine, [Node(name, at, name, name) for at, name in enumerate(nodes)])
