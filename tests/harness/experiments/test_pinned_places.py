@@ -3,7 +3,6 @@
 import json
 
 from splitbrain.harness.check.timeline.intervals import fault_intervals
-from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.verdict import Episode, Example, Happened
 from splitbrain.harness.experiments.pinned_places import pin_places
 from splitbrain.harness.experiments.reductions import EpisodeCase
@@ -46,7 +45,7 @@ def test_a_play_may_miss_a_pinned_place():
 
 def test_the_places_of_the_suspected_play_come_first_and_then_also_the_earlier_ones(tmp_path, monkeypatch):
     events = [{"time": at_s * S, "event": "episode", "name": EPISODE.name} for at_s in (10, 20)]
-    events += [{"time": 30 * S, "event": "phase", "phase": "heal"}, {"time": 31 * S, "event": PLACES}]
+    events += [{"time": 30 * S, "event": "phase", "phase": "heal"}, {"time": 31 * S, "event": "places", "seen": [], "tried": {}}]
     (tmp_path / "events.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events))
     history = make_fault_history(make_kill(12, SYNC), make_kill(22, UNLINK))
     monkeypatch.setattr("splitbrain.harness.experiments.relative_cases.read_history", lambda _: history)

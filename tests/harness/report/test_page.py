@@ -48,7 +48,7 @@ def test_markdown_report_escapes_data(folder):
     from markdown_it import MarkdownIt  # rich needs it
 
     case = read_case(folder, CheckRequest())
-    case.context.events.append({"time": 1, "event": "unexpected-exit", "says": f"{HOSTILE_TEXT}\n```\n{HOSTILE_TEXT}"})
+    case.context.events.append({"time": 1, "event": "unexpected-exit", "node": "n1", "says": f"{HOSTILE_TEXT}\n```\n{HOSTILE_TEXT}"})
     for op in case.history.ops:
         op.error = f"{HOSTILE_TEXT}|\\|{HOSTILE_TEXT}" if op.f == "partition" else op.error
     text = format_markdown_report(case, check_case(case, CheckRequest()))

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import docker
 import pytest
 
-from splitbrain.harness.check.safeguards.dead_answers import ANSWERED_WHILE_DOWN, ROLE_ANSWER
+from splitbrain.harness.check.safeguards.dead_answers import ANSWERED_WHILE_DOWN
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import recipe_tag
 from splitbrain.targets.redis import Redis
@@ -121,4 +121,4 @@ def test_a_client_that_talks_to_another_server_gets_no_valid(project, tmp_path, 
     finally:
         other.remove(force=True)
     assert done.returncode == 2 and ANSWERED_WHILE_DOWN in json.loads(done.stdout)["checkers"], done.stdout + done.stderr
-    assert ROLE_ANSWER in (find_only_run(tmp_path / "store") / "events.jsonl").read_text()
+    assert "role-answer" in (find_only_run(tmp_path / "store") / "events.jsonl").read_text()

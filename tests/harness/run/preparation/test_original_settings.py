@@ -12,6 +12,7 @@ from splitbrain.harness.clusters.docker.copies import settings_files
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.copies.events import emit_origin
 from splitbrain.harness.clusters.docker.copies.settings_search import MAX_FILE_BYTES, search_mount
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.projects import MissingSettings
 from splitbrain.harness.core.fix_steps import STEPS_KEY
 from splitbrain.harness.core.protocols.copies import Copy, CopySource, SettingsFolder
@@ -204,6 +205,6 @@ def test_a_run_on_a_copy_that_lacks_settings_is_unknown(missing, valid):
     events = []
     attach = SimpleNamespace(copy=Copy("1", "sb-1", "compose.json", missing_settings=missing))
     emit_origin(None, SimpleNamespace(attach=attach, emit=lambda event, fields: events.append({"event": event, **fields})), "db")
-    decision = decide(doubt_missing_settings(SimpleNamespace(case=SimpleNamespace(context=SimpleNamespace(events=events)))))
+    decision = decide(doubt_missing_settings(SimpleNamespace(events=Events(events))))
     assert doubt_missing_settings in RULES and decision.valid == valid
     assert [doubt.reason.hint for doubt in decision.doubts] == [each.hint for each in missing]

@@ -219,7 +219,7 @@ def test_the_disks_are_never_synced_under_load(tmp_path, monkeypatch):
         writes.append(store.count)
 
     monkeypatch.setattr(PartitioningBackend, "settle_disks", settle_disks, raising=False)
-    monkeypatch.setattr(find("schedules", "driver"), "possible", lambda *_: {"power": {"possible": True}})
+    monkeypatch.setattr(find("schedules", "driver"), "possible", lambda *_: {"power": {"possible": True, "why": ""}})
     Run(tmp_path, "set", store)
     assert writes == [0, 0, 1, 1] and store.count > 20
 
