@@ -188,7 +188,8 @@ class Runs:
         return ChildResult(len(broken), results, "")
 
     def _add_elections(self, folder, episodes):
-        logs, events = simulate_elections()
+        logs, elections = simulate_elections()
+        events = list(elections.for_users())
         for node, lines in logs.items():
             (folder / "logs" / node).mkdir(exist_ok=True)
             (folder / "logs" / node / "service.log").write_text("".join(f"00:00:{line.time / S:06.3f} {line.text}\n" for line in lines))
