@@ -10,6 +10,8 @@ import msgspec
 import pytest
 
 from splitbrain.harness.check.restarts.stays_down import check_reboots, explain_reboots
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.overload import CPU, OVERLOAD_EVENT
 from splitbrain.harness.core.protocols.restarts import Sighting
 from splitbrain.harness.core.restarts import BOOT_EVENT, STAYS_DOWN, Host, HostedContainer, RestartPolicy
@@ -106,7 +108,7 @@ def play(**programs):
 
 
 def judge(engine):
-    context = SimpleNamespace(events=engine.events, max_outage=None, servers=["db"])
+    context = SimpleNamespace(log=Events(engine.events), max_outage=None, servers=["db"])
     verdict = check_reboots(context)[STAYS_DOWN]
     results = Results(1, "", verdict.valid, broken=list(verdict.counts))
     explain_reboots(results, context)
@@ -185,7 +187,7 @@ def test_new_addresses_are_named_if_nothing_else_explains_a_broken_system():
     engine.events[0]["moved"] = ["db"]
     assert judge(engine).fixes == []
     results = Results(1, "", False, broken=["not-recovered"])
-    explain_reboots(results, SimpleNamespace(events=engine.events))
+    explain_reboots(results, SimpleNamespace(log=Events(engine.events)))
     assert [fix.says.partition(",")[0] for fix in results.fixes] == ["the reboot changed the addresses of db"]
 
 
@@ -194,7 +196,7 @@ def test_new_addresses_are_named_beside_a_missing_policy():
     engine.events[0]["moved"] = ["db"]
     assert [fix.mechanism for fix in judge(engine).fixes] == ["restart-policy"]
     results = Results(1, "", False, broken=[STAYS_DOWN, "not-recovered"])
-    explain_reboots(results, SimpleNamespace(events=[*engine.events, {"event": "not-recovered"}], servers=["db"]))
+    explain_reboots(results, SimpleNamespace(log=Events([*engine.events, NotRecovered("db", 30, "it is down")]), servers=["db"]))
     assert [fix.mechanism for fix in results.fixes] == ["old-address", "restart-policy"]
 
 
