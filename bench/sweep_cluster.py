@@ -21,6 +21,8 @@ from typing import Any
 import uvloop
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError
+from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.exits import UnexpectedExit
 from splitbrain.harness.core.protocols.cluster import Cluster, ClusterDefaults, ClusterSpec
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.target import Access, Node, Target
@@ -120,6 +122,6 @@ async def _run(cluster: Cluster, setup: Setup, folder: Path) -> None:
         await conductor._tear_down()
 
 
-def _report_exit(event: str, fields: Any) -> None:
-    if event == "unexpected-exit":
-        print(fields["says"], file=sys.stderr, flush=True)
+def _report_exit(event: Event) -> None:
+    if isinstance(event, UnexpectedExit):
+        print(event.says, file=sys.stderr, flush=True)

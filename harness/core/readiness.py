@@ -11,10 +11,12 @@ import contextlib
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import TypeVar
 
 from splitbrain.harness.core.error_words import explain_error, reword_op_error
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError
+from splitbrain.harness.core.events.base import EventSink
+from splitbrain.harness.core.events.recovery import Awaiting, NotRecovered
 from splitbrain.harness.core.followers import ask_ready, learn_starting_refusals
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.node_roles import get_non_target_nodes, list_serving_nodes, make_target_site
@@ -33,12 +35,6 @@ PROBE_TIMEOUT_S = 5.0  # timeout of one attempt, since a paused or isolated node
 ANNOUNCE_AFTER_S, ANNOUNCE_EVERY_S = 2.0, 15.0  # when the user is told which nodes have not recovered yet
 EXITED, RETURNED = "its service exited with code", "`ready` returned"  # these begin replies that a longer wait would not change
 EXITED_HINT = "read that log, and check the service's command and files"
-
-
-class EventSink(Protocol):
-    """Records a run's events; the store's `EventLog` is one."""
-
-    def emit(self, event: str, fields: Mapping[str, Any], /) -> object: ...
 
 
 async def await_ready(target: Target, cluster: Cluster, access: Callable[[str], Access], folder: Path) -> None:
@@ -126,7 +122,7 @@ async def await_recovery(
     events: EventSink,
     logs: Path | None = None,
     grace_s: float | None = None,
-) -> list[dict[str, Any]]:
+) -> list[NotRecovered]:
     """Wait for all nodes after the heal. For each that is not ready, emit and return a `not-recovered` event with its last log line.
 
     With `grace_s`, give up once a majority of the nodes has been gone for that long, since the others cannot elect a primary.
@@ -145,11 +141,9 @@ async def await_recovery(
     left_s = deadline.left() if not_ready else 0.0  # the wait ends early if all that are down have exited
     waited_s = round(deadline.limit_s - left_s, 1 if left_s else 3)
     down = await find_still_down(target, cluster, access, list(not_ready))  # a node may have come back while its probe was stuck
-    unrecovered = [
-        {"node": node, "waited_s": waited_s, "says": not_ready[node][0] + (quote_log(logs, node) if logs else "")} for node in down
-    ]
-    for fields in unrecovered:
-        events.emit("not-recovered", fields)
+    unrecovered = [NotRecovered(node, waited_s, not_ready[node][0] + (quote_log(logs, node) if logs else "")) for node in down]
+    for event in unrecovered:
+        events.emit(event)
     return unrecovered
 
 
@@ -181,7 +175,7 @@ async def _announce_awaited(awaited: Mapping[str, str], deadline: Deadline, even
             if gist not in announced:
                 announced.add(gist)
                 says = f"waiting for {node} (up to {deadline.limit_s:.0f} s): {' '.join(reply.split())}"
-                events.emit("awaiting", {"node": node, "says": says})
+                events.emit(Awaiting(node, says))
         await asyncio.sleep(ANNOUNCE_EVERY_S)
 
 

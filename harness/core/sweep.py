@@ -15,7 +15,8 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.run import SweepProgress
 from splitbrain.harness.core.verdict import Reason
 
 T = TypeVar("T")
@@ -75,7 +76,7 @@ class Coverage(msgspec.Struct):
 class Sweep(Generic[T]):
     """The cases that are still to try, and the outcome of the others. `emit` records its progress as events of the run."""
 
-    def __init__(self, emit: Emit = lambda kind, fields: None) -> None:
+    def __init__(self, emit: Emit = lambda event: None) -> None:
         self._emit = emit
         self._all: list[Case[T]] = []
         self._waiting: list[tuple[bool, int, int]] = []  # a heap of (optional, cost, position in `_all`)
@@ -135,7 +136,7 @@ class Sweep(Generic[T]):
 
     def _announce(self, says: str, begun: int = 0) -> None:
         left = begun + sum(not optional for optional, _, _ in self._waiting)
-        self._emit(PROGRESS, {"done": len(self._outcomes), "total": len(self._outcomes) + left, "says": says})
+        self._emit(SweepProgress(done=len(self._outcomes), total=len(self._outcomes) + left, says=says))
 
     def measure_coverage(self, why_stopped: str) -> Coverage:
         """Return the coverage so far. `why_stopped` is the reason given for the cases that were not attempted."""

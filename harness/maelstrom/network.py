@@ -17,8 +17,9 @@ import socket
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import Any, ClassVar, NamedTuple
+from typing import ClassVar, NamedTuple
 
+from splitbrain.harness.core.events.messages import BadMessage, MessagesCounted, NetworkOpened
 from splitbrain.harness.core.message import BadLine, add_id, encode, encode_envelope, is_client, parse_message, read_body
 from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.core.util.formatting import escape_line, format_count
@@ -94,7 +95,7 @@ class MessageNetwork:
         self._loop.add_reader(self._listener.fileno(), self._accept)
         self.journal = MessageJournal(spec.logs.parent / MESSAGES_FILE)
         self._began = time.monotonic_ns()
-        self._emit("network", {"says": self.mechanism, **self.links.quality._asdict()})
+        self._emit(NetworkOpened(self.mechanism, **self.links.quality._asdict()))
         self._each_second = asyncio.create_task(self._tick_each_second())
 
     def _accept(self) -> None:
@@ -156,7 +157,7 @@ class MessageNetwork:
         if self.problems[node, kind] == 1:
             text = f"{node} {says}{self.format_log_tail(node)}"
             self.first_problems.setdefault(node, text)
-            self._emit("bad-message", {"node": node, "kind": kind, "says": text})
+            self._emit(BadMessage(node, kind, text))
 
     def describe_silence(self, node: str) -> str:
         """Describe a node that has stopped answering clients. Return "" if it still answers."""
@@ -321,9 +322,7 @@ class MessageNetwork:
                 pipes.close()
         self.journal.close()
         self.console.show_logs(self._spec.logs, self.nodes)
-        counts = self.journal.counts
-        totals: dict[str, Any] = {name: counts[name] for name in ("clients", "servers", "nodes", "lost", "not_kept")}
-        self._emit("messages", {**totals, "problems": [[node, kind, times] for (node, kind), times in self.problems.items()]})
+        self._emit(MessagesCounted.of(self.journal.counts, self.problems))
 
 
 def _format_line(line: bytes) -> str:

@@ -30,7 +30,7 @@ from splitbrain.harness.check.scenarios.replayed import MEMORY_REASON, SERVER_ER
 from splitbrain.harness.check.scenarios.scope import LAST_STAGES, Stage
 from splitbrain.harness.check.scenarios.verdict import describe_finding
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
-from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.sweep import Case
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.recording.choosing import (

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.clusters.admission import can_ask, print_notices
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
-from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.recording.campaign import ReplayCampaign

@@ -15,7 +15,7 @@ import os
 import pkgutil
 import signal
 import sys
-from collections.abc import Awaitable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -24,15 +24,22 @@ from splitbrain.harness.clusters.logins import await_logins
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.behind import list_application_nodes, qualify_options
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, LostError, ProtectionError, SetupError, format_error
+from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.cluster import Figures, HostLost, LeftBehind, NodesApart, NotRemoved, Versions
+from splitbrain.harness.core.events.exits import MayExit
+from splitbrain.harness.core.events.faults import Traced, TracedStartFailed
+from splitbrain.harness.core.events.load import ClientsConfigured
+from splitbrain.harness.core.events.recovery import NodeStuck, NotRecovered
+from splitbrain.harness.core.events.run import Interrupted, RunLost, Warned
 from splitbrain.harness.core.node_roles import get_non_target_nodes, make_target_site
 from splitbrain.harness.core.node_roles import list_serving_nodes as serving_nodes
 from splitbrain.harness.core.protocols.cluster import Caps, ClusterSpec
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.points import OPTIONAL_POINT_EFFECT, TRACED, TRACED_START_FAILED
+from splitbrain.harness.core.protocols.points import OPTIONAL_POINT_EFFECT
 from splitbrain.harness.core.protocols.target import Access, Node, Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.readiness import await_ready, await_recovery, find_still_down, retry_hook, run_while_majority_lives
-from splitbrain.harness.core.service import STUCK_EVENT, get_recovery_allowance_s
+from splitbrain.harness.core.service import get_recovery_allowance_s
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN, Deadline, measure_slowdown, scale_limit
 from splitbrain.harness.core.util.formatting import escape_line
@@ -147,10 +154,10 @@ class _Orchestrator:
             if self.plan.keep and not self.interrupted and self.cluster.holds:
                 await self._hold()
         except _TracedStartFailed as failure:
-            self.events.emit(TRACED_START_FAILED, {"says": f"the traced start failed: {failure}"})
+            self.events.emit(TracedStartFailed(f"the traced start failed: {failure}"))
             code = EXIT_USAGE
         except LostError as error:
-            self.events.emit("lost", {"says": error.seen})
+            self.events.emit(RunLost(error.seen))
             print(format_error(str(label_nodes_in_error(error, self.view.names))), file=sys.stderr, flush=True)
             code = EXIT_UNKNOWN
         except SetupError as error:
@@ -172,16 +179,16 @@ class _Orchestrator:
             problem = SetupError(find_refused_sudo(self.folder / "logs", self.events.log) or error.seen)
             raise _TracedStartFailed(label_nodes_in_error(problem, self.view.names).seen) from error
 
-    def _print_warning(self, event: Mapping[str, Any]) -> None:
+    def _print_warning(self, event: Event) -> None:
         """Print a new warning immediately, even with --quiet: it may be a reason to interrupt the run."""
-        if event["event"] == "warning" and event["says"] not in self.plan.admission.warned:
-            print(escape_line(f"warning: {event['says']}"), file=sys.stderr, flush=True)
+        if isinstance(event, Warned) and event.says not in self.plan.admission.warned:
+            print(escape_line(f"warning: {event.says}"), file=sys.stderr, flush=True)
 
     async def _hold(self) -> None:
         """Keep the healed cluster up until Ctrl-C, for nodes that would exit with this process. That Ctrl-C is not an interruption."""
         self.events.phase("kept")
         self.holding = True
-        self.events.emit("may-exit", {"token": "kept", "nodes": self.running.names, "for_good": True})  # the user may stop them
+        self.events.emit(MayExit(token="kept", nodes=self.running.names, for_good=True))  # the user may stop them
         print(
             f"the cluster stays up, healed, until Ctrl-C; the verdict comes then.\n"
             f"Meanwhile, in another terminal: splitbrain diff {self.plan.target} --run {self.folder}; splitbrain check {self.folder}",
@@ -202,7 +209,7 @@ class _Orchestrator:
             print(f"to check the recorded history: splitbrain check {self.folder}", file=sys.stderr, flush=True)
             os._exit(EXIT_INTERRUPTED)
         self.interrupted = True
-        self.events.emit("interrupted", {"signal": int(signal_number)})
+        self.events.emit(Interrupted(int(signal_number)))
         self.cluster.is_hurried = bool(self.plan.compose_files)
         steps = "healing" if self.cluster.is_hurried else "healing, final reads"
         self.view.say(f"interrupted: {steps}, then the verdict on what was recorded; interrupt again to stop immediately")
@@ -230,15 +237,15 @@ class _Orchestrator:
                 message, "nothing was run", "list the role in the target's `serves`; an attached container's role is its service name"
             )
         # Record the topology. Checkers and reports know the cluster only from these events.
-        self.events.emit("nodes", describe_nodes(self.running))
+        self.events.emit(describe_nodes(self.running))
         if without_clients := get_non_target_nodes(self.cluster):
-            self.events.emit("apart", {"nodes": dict(without_clients)})
+            self.events.emit(NodesApart(dict(without_clients)))
         application = Application(self.setup, self.running, self.events) if self.setup.application else None
         if application is not None:
             application.record()
         elif not self.plan.via:  # otherwise it is not known yet which proxies the load passes
             self._announce_unused_nodes()
-        self.events.emit("cluster", self.cluster.describe())
+        self.events.emit(self.cluster.describe())
         # Start the services, and wait until every node is ready. An attached system is already running.
         self.events.phase("target-up")
         await self._bring_target_up(names)
@@ -263,10 +270,10 @@ class _Orchestrator:
         await self._run_with_deadline(UP_LIMIT_S, reading, "the settings were not read")
         if self.tries_tracing:
             check_traced_start(self.folder / "logs", self.events.log)
-            self.events.emit(TRACED, {})
+            self.events.emit(Traced())
             self.tries_tracing = False
         plan, workload = self.plan, self.setup.make_workload(load_nodes, self.run_id)
-        self.events.emit("clients", {"threads": workload.context.concurrency, "rate": plan.rate, "op_timeout_s": plan.op_timeout})
+        self.events.emit(ClientsConfigured(threads=workload.context.concurrency, rate=plan.rate, op_timeout_s=plan.op_timeout))
         # Either execute the plan's script of steps, or drive load and faults.
         if plan.steps:
             await self._run_until_host_is_lost(self._run_directed(serving, workload))
@@ -301,22 +308,22 @@ class _Orchestrator:
     async def _run_until_host_is_lost(self, step: Awaitable[None]) -> None:
         """Await a step. If a node's host is lost, cancel it and raise LostError: whatever followed would not be the system's doing."""
         task = asyncio.ensure_future(step)
-        lost: list[Mapping[str, Any]] = []
+        lost: list[HostLost] = []
 
-        def cancel_if_lost(event: Mapping[str, Any]) -> None:
-            if event["event"] == "host-lost" and not lost:
+        def cancel_if_lost(event: Event) -> None:
+            if isinstance(event, HostLost) and not lost:
                 lost.append(event)
                 task.cancel()
 
         self.events.listeners.append(cancel_if_lost)
-        for event in self.events.seen:
+        for event in self.events.log.select(HostLost):
             cancel_if_lost(event)
         try:
             await task
         except asyncio.CancelledError:
             if not lost:
                 raise
-            raise LostError(lost[0]["says"], lost[0]["left"], lost[0]["hint"]) from None
+            raise LostError(lost[0].says, lost[0].left, lost[0].hint) from None
 
     async def _bring_target_up(self, names: Sequence[str]) -> None:
         """Start the services or check the attached system, wait until every node is ready, and let the target set up the run."""
@@ -346,7 +353,7 @@ class _Orchestrator:
         checking = call_hook(self.target.preflight, make_target_site(self.cluster))
         try:
             for warning in await self._run_with_deadline(UP_LIMIT_S, checking, "the system did not answer"):
-                self.events.emit("warning", {"says": qualify_options(warning) if self.setup.application else warning})
+                self.events.emit(Warned(qualify_options(warning) if self.setup.application else warning))
         except ProtectionError:
             if self.plan.is_borrowed:
                 raise
@@ -367,36 +374,36 @@ class _Orchestrator:
         for node in self.cluster.nodes:
             with contextlib.suppress(Exception):  # only for the report, not for the verdict
                 metrics = await asyncio.wait_for(call_hook(self.target.figures, self.access(node.name)), scale_limit(FIGURES_LIMIT_S))
-                self.events.emit("figures", {"node": node.name, "figures": dict(metrics)})
+                self.events.emit(Figures(node.name, figures=dict(metrics)))
 
     async def _record_versions(self, names: Sequence[str]) -> None:
         """Record the version that each node reports, skipping nodes that do not answer."""
         if type(self.target).version is Target.version:
             return
         versions = await asyncio.gather(*(self._query_version(name) for name in names))
-        self.events.emit("versions", {"nodes": {name: version for name, version in zip(names, versions, strict=True) if version}})
+        self.events.emit(Versions({name: version for name, version in zip(names, versions, strict=True) if version}))
 
     async def _query_version(self, node: str) -> str:
         with contextlib.suppress(Exception):  # only for the report, not for the verdict
             return str(await asyncio.wait_for(call_hook(self.target.version, self.access(node)), scale_limit(FIGURES_LIMIT_S)))
         return ""
 
-    async def _await_recovery(self) -> list[dict[str, Any]]:
+    async def _await_recovery(self) -> list[NotRecovered]:
         # If a fault excuses the exits, the verdict depends on the other nodes, which therefore get their full time.
-        may_exit = any(event["event"] == "may-exit" and event["for_good"] for event in self.events.seen)
+        may_exit = any(event.for_good for event in self.events.log.select(MayExit))
         grace_s = get_recovery_allowance_s(self.setup.failover_s) if self.target.elections and not may_exit else None
         if self.target.reforms and not self.plan.attach:
             with contextlib.suppress(SetupError):  # the nodes that stay down are reported below
                 await run_while_majority_lives(retry_hook(self.target, "form_cluster", self.cluster, self.folder), self.cluster, grace_s)
         unrecovered = await await_recovery(self.target, self.cluster, self.access, self.events, self.folder / "logs", grace_s)
-        self.not_recovered = [entry["node"] for entry in unrecovered]
+        self.not_recovered = [entry.node for entry in unrecovered]
         self.cluster.retire(self.not_recovered)
         return unrecovered
 
-    def _retire_stuck_node(self, event: Mapping[str, Any]) -> None:
+    def _retire_stuck_node(self, event: Event) -> None:
         """Take note of a node for which the wait for recovery was ended early."""
-        if event["event"] == STUCK_EVENT and event["node"] not in (self.not_recovered or ()):
-            self.not_recovered = [*(self.not_recovered or ()), event["node"]]
+        if isinstance(event, NodeStuck) and event.node not in (self.not_recovered or ()):
+            self.not_recovered = [*(self.not_recovered or ()), event.node]
             self.cluster.retire(self.not_recovered)
 
     async def _record_serving_nodes(self) -> None:
@@ -406,8 +413,8 @@ class _Orchestrator:
             with contextlib.suppress(Exception):  # the target's code may fail; then the earlier answer stands
                 down = await find_still_down(self.target, self.cluster, self.access, down)
             self.cluster.serves = {node.name: node.name not in down for node in make_target_site(self.cluster).nodes}
-            unrecovered = {event["node"] for event in self.events.seen if event["event"] == "not-recovered"}
-            self.cluster.serves |= dict.fromkeys(unrecovered.intersection(list_application_nodes(self.events.seen)), False)
+            unrecovered = {event.node for event in self.events.log.select(NotRecovered)}
+            self.cluster.serves |= dict.fromkeys(unrecovered.intersection(list_application_nodes(self.events.log)), False)
 
     def access(self, node: str) -> Access:
         """Return the `Access` that this run's clients get for a node."""
@@ -448,19 +455,17 @@ class _Orchestrator:
         except TimeoutError:
             problem = "the run's helper resources were not removed" if is_attached else "the cluster was not removed"
             outcome = f"{problem} within {deadline.limit_s:g} s"
-            self.events.emit("not-removed", {"says": outcome})
-            self.events.emit("left-behind", {"says": f"{outcome}; run `splitbrain heal {self.run_id}`"})
+            self.events.emit(NotRemoved(outcome))
+            self.events.emit(LeftBehind(says=f"{outcome}; run `splitbrain heal {self.run_id}`"))
             print(format_error(f"{outcome}.\nhint: splitbrain heal {self.run_id}"), file=sys.stderr, flush=True)
         except SetupError as error:
             outcome = "see above for what is left"
-            self.events.emit("not-removed", {"says": str(error)})
-            self.events.emit("left-behind", {"says": f"{error.seen}; run `splitbrain heal {self.run_id}`"})
+            self.events.emit(NotRemoved(str(error)))
+            self.events.emit(LeftBehind(says=f"{error.seen}; run `splitbrain heal {self.run_id}`"))
             print(format_error(str(error)), file=sys.stderr, flush=True)
         self.events.phase("end")
         # What the cluster reported about single nodes is more precise than the general outcome.
-        leftovers = [
-            str(event["says"]) for event in self.events.seen if event["event"] == "left-behind" and ("node" in event or self.plan.urls)
-        ]
+        leftovers = [event.says for event in self.events.log.select(LeftBehind) if event.node or self.plan.urls]
         return "; ".join(leftovers) or outcome
 
 

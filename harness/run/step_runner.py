@@ -18,6 +18,7 @@ import msgspec
 
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError
+from splitbrain.harness.core.events.run import StepPlayed
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, Op
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.run.planning.steps import (
@@ -89,9 +90,7 @@ class StepRunner:
                 if stop.is_set():
                     break
                 problem = await self._execute(step)
-                self.events.emit(
-                    "step", {"number": number, "action": step.action, "do": get_step_kind(step), "done": not problem, "says": problem}
-                )
+                self.events.emit(StepPlayed(number, step.action, do=get_step_kind(step), done=not problem, says=problem))
         except (OSError, EOFError, Definite, Indefinite) as error:  # a timeout is an OSError
             message = f"the nodes did not follow the steps: {str(error) or name_error(error)}"
             raise SetupError(

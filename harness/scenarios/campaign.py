@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 from splitbrain.harness.check.scenarios.scope import ALL
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
-from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.sweep import Case, Sweep
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.scenarios.application import Application

@@ -12,18 +12,18 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
 from splitbrain.harness.check.scenarios.verdict import check_trials
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, UsageError
+from splitbrain.harness.core.events.base import Emit, Event
 from splitbrain.harness.core.masking import get_registered_secrets, mask_distinctive, register_secrets
-from splitbrain.harness.core.protocols.cluster import Emit, Say
+from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.text_encoding import normalize_text
 from splitbrain.harness.report.kinds import RunReport, make_report
@@ -157,8 +157,9 @@ class ScenarioRun:
         self._names = campaign.names
         yield campaign
 
-    def _emit(self, events: EventLog, kind: str, fields: Mapping[str, Any]) -> None:
-        events.emit(kind, {name: self._names.mask_sentence(value) if isinstance(value, str) else value for name, value in fields.items()})
+    def _emit(self, events: EventLog, event: Event) -> None:
+        texts = {name: value for name, value in msgspec.structs.asdict(event).items() if isinstance(value, str)}
+        events.emit(msgspec.structs.replace(event, **{name: self._names.mask_sentence(text) for name, text in texts.items()}))
 
     async def _store_regularly(self, folder: Path) -> None:
         while True:

@@ -7,15 +7,14 @@ ns since the start of the run, on the same clock as the history. The first line 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.events.base import Damaged, Event
-from splitbrain.harness.core.events.codec import KINDS, StoredEvent, decode_event, encode_event, mask_event
+from splitbrain.harness.core.events.base import Damaged, Emit, Event
+from splitbrain.harness.core.events.codec import StoredEvent, decode_event, encode_event, mask_event
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.run import PhaseBegan, Started
 from splitbrain.harness.core.masking import may_hold_secret
@@ -46,10 +45,9 @@ class EventLog:
 
     def __init__(self, path: Path, origin_ns: int | None = None) -> None:
         self.origin_ns = clock.monotonic_ns() if origin_ns is None else origin_ns
-        self._encode = msgspec.json.Encoder(enc_hook=str).encode
         self._path = path
         self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
-        self.listeners: list[Callable[[dict[str, Any]], None]] = []
+        self.listeners: list[Emit] = []
         self.log = Events()
         self.seen = self.log.for_users()
         self.emit(Started(wall_ns=clock.time_ns(), pid=os.getpid()))
@@ -58,15 +56,15 @@ class EventLog:
         """Return the ns since the start of the run."""
         return clock.monotonic_ns() - self.origin_ns
 
-    def emit(self, kind: Event | str, fields: Mapping[str, Any] = {}) -> None:
+    def emit(self, event: Event) -> None:
         """Record one event now."""
-        stored = encode_event(kind) if isinstance(kind, Event) else {"time": 0, "event": kind, **fields}
-        line = self._encode(stored | {"time": self.now()}) + b"\n"
-        event = msgspec.json.decode(line)
+        line = msgspec.json.encode(encode_event(event) | {"time": self.now()}) + b"\n"
+        stored = _decode_json(line)  # so the run sees its events exactly as a later check does
         if may_hold_secret(line):
-            event = mask_event(event, KINDS.get(event["event"], Damaged))
-            line = self._encode(event) + b"\n"
-        self.log.append(decode_event(event), event)
+            stored = mask_event(stored, type(event))
+            line = msgspec.json.encode(stored) + b"\n"
+        recorded = decode_event(stored)
+        self.log.append(recorded, stored)
         try:
             while line:
                 line = line[os.write(self._fd, line) :]
@@ -74,7 +72,7 @@ class EventLog:
             message = f"{self._path} cannot be written: {error.strerror}"
             raise SetupError(message, "what was written before is kept", "free some space") from error
         for listener in self.listeners:
-            listener(event)
+            listener(recorded)
 
     def phase(self, name: str) -> None:
         """Record that a phase of the run begins."""

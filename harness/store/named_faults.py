@@ -10,7 +10,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.store.events import read_events
+from splitbrain.harness.core.events.faults import FaultRequest, FaultsRequested
+from splitbrain.harness.store.events import load_events
 from splitbrain.harness.store.plan import ANY_FAULT, find_run_folder, read_plan
 
 
@@ -23,12 +24,13 @@ def list_named_faults(schedule: Mapping[str, Any], path: Path) -> set[str]:
     written = {str(line.get("fault")) for line in schedule.get("line", ())}
     if _is_case_of_search(path):
         return written & set(read_plan(path.with_name("plan.toml"), locate=False).nemesis)
-    return written - _select_faults_of_run(path, "drawn")  # earlier releases did not write `named`
+    # Earlier releases did not write `named`.
+    return written - {name for name, fault in _read_faults_of_run(path).items() if fault.drawn}
 
 
 def list_withheld_faults(path: Path) -> list[str]:
     """Return the faults that are missing from a recorded schedule because its run left them out to protect data."""
-    return sorted(_select_faults_of_run(path, "withheld"))
+    return sorted(name for name, fault in _read_faults_of_run(path).items() if fault.withheld)
 
 
 def _has_unknown_author(path: Path) -> bool:
@@ -42,10 +44,10 @@ def _is_case_of_search(path: Path) -> bool:
     return all(path.with_name(name).is_file() for name in ("plan.toml", "runs.jsonl", f"{path.stem}-plan.toml"))
 
 
-def _select_faults_of_run(path: Path, mark: str) -> set[str]:
-    """Return the faults with this mark in the run that recorded the schedule; none if no run did."""
+def _read_faults_of_run(path: Path) -> dict[str, FaultRequest]:
+    """Return the faults of the run that recorded the schedule; none if no run did."""
     folder = find_run_folder(path)
     if folder is None or path.name != "schedule.toml":
-        return set()
-    requested: dict[str, Any] = next((event["faults"] for event in read_events(folder / "events.jsonl") if event["event"] == "faults"), {})
-    return {name for name, facts in requested.items() if facts.get(mark)}
+        return {}
+    requested = load_events(folder / "events.jsonl").first(FaultsRequested)
+    return requested.faults if requested else {}

@@ -17,6 +17,7 @@ import msgspec
 
 from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.faults import FaultRequest, IdleLine
 from splitbrain.harness.core.fault_gate import Clearance, judge_faults, load_faults
 from splitbrain.harness.core.generators import any_of
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
@@ -366,28 +367,22 @@ class ScheduleDriver:
                 injections.append({"fault": line.fault, "target": target, **params, "instant": fault.instant})
         return injections
 
-    def possible(self, mechanisms: Mapping[str, Mechanism]) -> dict[str, dict[str, Any]]:
-        """Return, for each fault, whether this run can inject it and if not, why.
-
-        "drawn" marks faults that only a mix chose, "withheld" those that were left out to protect data, "lacking" those for which the
-        cluster has no mechanism, and "danger" says what a named one could destroy.
-        """
+    def possible(self, mechanisms: Mapping[str, Mechanism]) -> dict[str, FaultRequest]:
+        """Return, for each fault, whether this run can inject it and if not, why."""
         return {kind: self._describe_fault(kind, mechanisms) for kind in self.asked}
 
-    def _describe_fault(self, kind: str, mechanisms: Mapping[str, Mechanism]) -> dict[str, Any]:
-        facts: dict[str, Any] = {"possible": kind in self.clearance.permitted}
-        facts["why"] = self.left_out.get(kind) or self.clearance.explain_refusal(kind)
-        if facts["possible"] and (mechanism := mechanisms.get(self.faults[kind].effect)):
-            facts["mechanism"] = mechanism.name
-        if kind in self.loose:
-            facts["drawn"] = True
-        if kind in self.clearance.withheld:
-            facts["withheld"] = True
-        if kind in self._without_mechanism:
-            facts["lacking"] = True
-        if kind in self.dangerous:
-            facts["danger"] = self.dangerous[kind]
-        return facts
+    def _describe_fault(self, kind: str, mechanisms: Mapping[str, Mechanism]) -> FaultRequest:
+        is_possible = kind in self.clearance.permitted
+        mechanism = mechanisms.get(self.faults[kind].effect) if is_possible else None
+        return FaultRequest(
+            possible=is_possible,
+            why=self.left_out.get(kind) or self.clearance.explain_refusal(kind),
+            mechanism=mechanism.name if mechanism else "",
+            drawn=kind in self.loose,
+            withheld=kind in self.clearance.withheld,
+            lacking=kind in self._without_mechanism,
+            danger=self.dangerous.get(kind, ""),
+        )
 
     @property
     def dangerous(self) -> dict[str, str]:
@@ -443,11 +438,11 @@ class ScheduleDriver:
         is_all_named = not self.loose and self.clearance.named.issuperset(self.asked)
         return record_schedule(ops, start_ns, self.faults, None if is_all_named else self.clearance.named)
 
-    def idle(self, ops: Iterable[Op]) -> list[dict[str, Any]]:
-        """Return {"line" (from 1), "fault", "says": the reason} for each line that never began, except those of a mix.
+    def idle(self, ops: Iterable[Op]) -> list[IdleLine]:
+        """Return an event for each line that never began, except those of a mix.
 
-        A line with a crash point is marked "point". It has not begun unless its fault was injected at that point. A line of the
-        user's own file that was skipped each time is marked "skipped".
+        A line with a crash point is marked `point`. It has not begun unless its fault was injected at that point. A line of the
+        user's own file that was skipped each time is marked `skipped`.
         """
         ops = list(ops)
         injected = set()
@@ -460,8 +455,12 @@ class ScheduleDriver:
                 failures[index] = str(op.error)
         tried = {self.lines[index].fault for index in injected}  # the user has not written a shipped schedule, so only its faults matter
         never_tried = [
-            {"line": index + 1, "fault": line.fault, "says": self._idle_reason(index, line, failures.get(index, ""))}
-            | ({"point": True} if line.point and not line.is_optional else {})
+            IdleLine(
+                index + 1,
+                line.fault,
+                self._idle_reason(index, line, failures.get(index, "")),
+                point=bool(line.point) and not line.is_optional,
+            )
             for index, line in enumerate(self.lines)
             if index not in injected
             and not line.loose
@@ -471,10 +470,10 @@ class ScheduleDriver:
         if not self._is_written:
             return never_tried
         skipped = self._list_skipped_lines(ops)
-        begun = injected - {entry["line"] - 1 for entry in skipped}
+        begun = injected - {entry.line - 1 for entry in skipped}
         return [*never_tried, *skipped, *self._list_blocked_repeats(begun)]
 
-    def _list_blocked_repeats(self, begun: Iterable[int]) -> list[dict[str, Any]]:
+    def _list_blocked_repeats(self, begun: Iterable[int]) -> list[IdleLine]:
         """Return the entries of `idle` for repeating lines whose fault never ends. They name no fault, since that was tried."""
         blocked = []
         for index in sorted(begun):
@@ -482,10 +481,10 @@ class ScheduleDriver:
             never_ends = line.lasts is None and not line.until and not self.faults[line.fault].instant
             if never_ends and len(line.at) > 1 and not line.loose:
                 says = f"{_name_line(index, line)} could not repeat: without `for`, its fault lasts until the end"
-                blocked.append({"line": index + 1, "fault": "", "says": says})
+                blocked.append(IdleLine(index + 1, says=says))
         return blocked
 
-    def _list_skipped_lines(self, ops: Sequence[Op]) -> list[dict[str, Any]]:
+    def _list_skipped_lines(self, ops: Sequence[Op]) -> list[IdleLine]:
         """Return the entries of `idle` for the lines without a crash point that were skipped whenever their turn came."""
         completions: dict[int, list[Op]] = {}
         for op in ops:
@@ -496,7 +495,7 @@ class ScheduleDriver:
             line = self.lines[index]
             if not line.loose and not line.point and all(op.value.get("result") == "skipped" for op in attempts):
                 says = f"{_name_line(index, line)} was skipped: {attempts[0].error}"
-                skipped.append({"line": index + 1, "fault": line.fault, "says": says, "skipped": True})
+                skipped.append(IdleLine(index + 1, line.fault, says, skipped=True))
         return skipped
 
     def _is_late(self, line: Line) -> bool:

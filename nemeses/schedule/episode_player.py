@@ -17,11 +17,12 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from itertools import count
 from random import Random
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from splitbrain.harness.core import defaults
+from splitbrain.harness.core.events.faults import EpisodeBegan, EpisodesEnded
 from splitbrain.harness.core.op import OK, Op
-from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EpisodeStage
+from splitbrain.harness.core.protocols.schedule import EpisodeStage
 from splitbrain.nemeses.schedule.episode_generator import DISARMED_FACT, EPISODE_FACT, Cue
 from splitbrain.nemeses.schedule.episodes import Episode, iterate_round
 from splitbrain.nemeses.schedule.generator import schedule_generator
@@ -164,9 +165,7 @@ class EpisodePlayer:
         seed = Random(f"{self._context.seed} episode {len(self._played)}").getrandbits(32)
         lines = slot.episode.parse_lines(self._context._replace(failover_s=failover_s, seed=seed))
         slot.nodes_by_line.clear()
-        stage.emit(
-            EPISODE_EVENT, {"name": slot.episode.name, "says": slot.episode.says, "T": failover_s, **self._measure_progress(position)}
-        )
+        stage.emit(EpisodeBegan(slot.episode.name, slot.episode.says, failover_s, **self._measure_progress(position)))
         is_over = asyncio.Event()
         generator = schedule_generator(lines, self._instant, stage.now(), stage.end_ns, slot.first_line, slot.episode.name)
         has_points = any(line.point for line in lines)
@@ -220,25 +219,21 @@ class EpisodePlayer:
         recovery_s = (stage.now() - began_ns) / SECOND
         await wait_until(has_enough_writes, recovery_s + MAX_EXTRA_CALM_T * failover_s)
 
-    def summarize(self, left_out: Mapping[str, Sequence[str]]) -> dict[str, Any]:
+    def summarize(self, left_out: Mapping[str, Sequence[str]]) -> EpisodesEnded:
         """Return the record of what was played. `left_out` maps the episodes that could not be played to the faults that they lack."""
         unplayed = [slot.episode.name for position, slot in enumerate(self._slots) if position not in self._played]
         ended = [self._slots[position].episode.name for position in self._played]
         reasons = {name: f"needs {' and '.join(faults)}" for name, faults in left_out.items()}
         reasons |= {name: "no fault could be injected" for name in ended if name not in self._with_faults}
-        summary: dict[str, Any] = {
-            "played": [name for name in ended if name in self._with_faults],
-            "unplayed": list(dict.fromkeys(unplayed)),
-            "left_out": reasons,
-        }
         lacked_time = self._is_out_of_time or self._stage.now() >= self._stage.end_ns  # a run that was stopped did not
-        if unplayed and self._suspicion:
-            summary["suspicion"] = self._suspicion
-        if unplayed and (lacked_time or self._suspicion):
-            summary["needed_s"] = self._estimate_time_limit(len(unplayed))
-        if self._stage.measures_failover and self._failovers.median_s is not None:
-            summary["measured_failover_s"] = self._failovers.median_s
-        return summary
+        return EpisodesEnded(
+            played=[name for name in ended if name in self._with_faults],
+            unplayed=list(dict.fromkeys(unplayed)),
+            left_out=reasons,
+            suspicion=self._suspicion if unplayed else "",
+            needed_s=self._estimate_time_limit(len(unplayed)) if unplayed and (lacked_time or self._suspicion) else None,
+            measured_failover_s=self._failovers.median_s if self._stage.measures_failover else None,
+        )
 
     def _estimate_time_limit(self, unplayed: int) -> int:
         """Return a time limit that would also cover this many more episodes, at the pace of the run so far."""

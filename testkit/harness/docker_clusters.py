@@ -12,6 +12,7 @@ from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.core.protocols.target import Node
 from testkit.harness.docker_target import Echo
+from testkit.harness.stored_events import to_pair
 
 TOP = Path(__file__).parents[2]
 
@@ -35,8 +36,8 @@ def make_cluster(tmp, run_id, target=None, **more):
     events = []
     nodes = [] if more.get("attach") else [Node(f"n{i + 1}", i) for i in range(3)]
 
-    def emit(kind, fields):
-        events.append((kind, dict(fields)))
+    def emit(event):
+        events.append(to_pair(event))
 
     cluster = DockerCluster(ClusterSpec(target or Echo({}), {}, nodes, run_id, tmp / "logs", tmp / "work", emit, events.append, **more))
     cluster.events = events

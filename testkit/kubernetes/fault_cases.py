@@ -19,6 +19,7 @@ from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.registry import find
 from splitbrain.nemeses.schedule.parameters import parse_parameters
+from testkit.harness.stored_events import to_pair
 from testkit.kubernetes.images import AGENT
 from testkit.kubernetes.lab import CONTEXT
 from testkit.kubernetes.outside import UDP_PORT, Observer
@@ -97,7 +98,9 @@ async def attach(lab, namespace, image=AGENT):
     with tempfile.TemporaryDirectory() as folder:
         attached = Attach(context=CONTEXT, namespace=namespace, agent_image=image)
         places = (Path(folder, "logs"), Path(folder, "work"))
-        spec = ClusterSpec(target, target.opt, [], secrets.token_hex(3), *places, lambda *event: events.append(event), print, attached)
+        spec = ClusterSpec(
+            target, target.opt, [], secrets.token_hex(3), *places, lambda event: events.append(to_pair(event)), print, attached
+        )
         cluster = KubernetesCluster(spec)
         try:
             await cluster.up()

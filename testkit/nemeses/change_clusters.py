@@ -22,6 +22,7 @@ from splitbrain.harness.store.resolve import make_target
 from splitbrain.nemeses.membership import Membership
 from splitbrain.nemeses.schedule.parameters import parse_parameters
 from splitbrain.nemeses.upgrade import Upgrade
+from testkit.harness.stored_events import to_pair
 from testkit.nemeses.disk_clusters import run_on_cluster
 
 NAMES = ["n1", "n2", "n3"]
@@ -110,7 +111,7 @@ async def print_rows(cls, folder, **reached):
     nodes = [Node(name, index) for index, name in enumerate(NAMES)]
     folder = Path(folder)
     spec = ClusterSpec(
-        target, target.opt, nodes, f"become{os.getpid()}", folder / "logs", folder / "work", lambda *event: events.append(event),
+        target, target.opt, nodes, f"become{os.getpid()}", folder / "logs", folder / "work", lambda event: events.append(to_pair(event)),
         lambda words: print(words, file=sys.stderr), needs=frozenset({"version", "membership"}), **reached,
     )  # fmt: skip
     cluster = cls(spec)

@@ -25,6 +25,7 @@ from splitbrain.nemeses.disk_full import DiskFull
 from splitbrain.nemeses.disk_slow import DiskSlow
 from splitbrain.nemeses.power import Power
 from splitbrain.nemeses.truncate import Truncate
+from testkit.harness.stored_events import to_pair
 from testkit.nemeses.disk_lab import WRITER
 
 NAMES = ["n1", "n2", "n3"]
@@ -200,7 +201,7 @@ async def print_rows(cls, folder, **reached):
     nodes = [Node(name, index) for index, name in enumerate(NAMES)]
     spec = ClusterSpec(
         DiskWriter({}), {}, nodes, run_id, folder / "logs", folder / "work",
-        lambda kind, fields: events.append((kind, dict(fields))), lambda words: print(words, file=sys.stderr),
+        lambda event: events.append(to_pair(event)), lambda words: print(words, file=sys.stderr),
         needs=EFFECTS_NEEDING_VOLUME, **reached,
     )  # fmt: skip
     cls.prepare(spec.target, False, lambda words: print(words, file=sys.stderr))

@@ -20,6 +20,7 @@ from splitbrain.harness.clusters import volumes
 from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
 from splitbrain.harness.core.protocols.target import Node
+from testkit.harness.stored_events import to_pair
 
 AGENT = Path(__file__).parents[2] / "nemeses" / "agent"
 
@@ -122,7 +123,7 @@ class DiskLab:
         assert self.volumes["works"], self.volumes
         self.devices = self.volumes["devices"]
         self.held = [os.open(device, os.O_RDONLY) for device in self.devices.values()]
-        self.plane = AgentBackend(self, lambda kind, fields: self.events.append((kind, dict(fields))), print)
+        self.plane = AgentBackend(self, lambda event: self.events.append(to_pair(event)), print)
 
     def inside(self, argv):
         """Return a command line that runs `argv` in the lab's namespaces."""

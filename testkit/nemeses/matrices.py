@@ -27,6 +27,7 @@ from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.core.protocols.points import POINT_EFFECT, SYNC_CALLS
 from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Target
 from splitbrain.nemeses import io_error
+from testkit.harness.stored_events import to_pair
 from testkit.nemeses.disk_clusters import TABLE, run_on_cluster
 from testkit.nemeses.matrix_cases import DISK_FAULTS, FAULTS, PORT, PROCESS_FAULTS, TIMINGS, Case, ask_node
 
@@ -145,7 +146,7 @@ async def run_matrix(arguments, cls, folder, **reached):
     cls.prepare(target, False, say)
     places = (folder / "logs", folder / "work")
     spec = ClusterSpec(
-        target, target.opt, nodes, os.urandom(4).hex(), *places, lambda *event: events.append(event), say, needs=needs, **reached
+        target, target.opt, nodes, os.urandom(4).hex(), *places, lambda event: events.append(to_pair(event)), say, needs=needs, **reached
     )
     cluster = cls(spec)
     matrix = Matrix(cluster, events)

@@ -31,6 +31,7 @@ from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.nemeses.schedule.parameters import parse_parameters
 from testkit.harness.docker_target import PORT, Echo
+from testkit.harness.stored_events import to_pair
 
 NAMES = ["n1", "n2", "n3"]
 SHORT_TIMEOUT_S, LONG_TIMEOUT_S = 0.4, 15.0
@@ -302,7 +303,8 @@ async def running(cls, folder, target, attach=None, **more):
     """Yield a running cluster of three nodes, and check that no service exits unexpectedly."""
     may_exit, ended = set(), []
 
-    def emit(kind, fields):
+    def emit(event):
+        kind, fields = to_pair(event)
         if kind == "may-exit":
             may_exit.update(fields["nodes"])
         elif kind == "may-exit-no-more":

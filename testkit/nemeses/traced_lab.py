@@ -33,7 +33,7 @@ class TracedLab:
         self.data, self.record = self.folder / "data", str(self.folder / "record")
         self.data.mkdir()
         self.events, self.process, self.argv = [], None, []
-        self.plane = AgentBackend(self, lambda kind, fields: self.events.append(kind), lambda line: None)
+        self.plane = AgentBackend(self, lambda event: self.events.append(event.tag), lambda line: None)
         self.points = self.plane.points
 
     def agent_argv(self):

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.core.events.projects import AppliedChange
-from splitbrain.harness.core.protocols.applying import CHANGE_APPLIED, ChangeFollower
-from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.projects import AppliedChange, ChangeApplied
+from splitbrain.harness.core.protocols.applying import ChangeFollower
 from splitbrain.harness.core.protocols.copies import PendingChange
 from splitbrain.harness.core.protocols.fault_backend import Evidence
 from testkit.simulation.faults import SimulatedFaults
@@ -37,5 +37,5 @@ class SimulatedApplier:
                     shard.erase(server, token)
                     change.emptied[server.service] = EMPTYING
                 server.is_stuck = effect == BREAKS
-        self._emit(CHANGE_APPLIED, msgspec.to_builtins(change))
+        self._emit(ChangeApplied(change))
         return evidence

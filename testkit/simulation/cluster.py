@@ -15,12 +15,15 @@ import msgspec
 
 from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.clusters.detection import assign_instances, select_instance_nodes
-from splitbrain.harness.core.overload import CPU, OVERLOAD_EVENT, WINDOW_S
+from splitbrain.harness.core.events.cluster import ClusterDescribed
+from splitbrain.harness.core.events.projects import RestartPolicies
+from splitbrain.harness.core.events.run import Overloaded
+from splitbrain.harness.core.overload import CPU, WINDOW_S
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSpec, Status
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.copies import Copy, CopySource, PendingChange
 from splitbrain.harness.core.protocols.target import Node
-from splitbrain.harness.core.restarts import NO_POLICY, POLICIES_EVENT
+from splitbrain.harness.core.restarts import NO_POLICY
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.store.logs import SERVICE_LOG
 from testkit.simulation.addresses import SimulatedMover, get_address
@@ -115,7 +118,7 @@ class SimulatedCluster(ClusterDefaults):
         for node in self.nodes:
             (self._spec.logs / node.name).mkdir(parents=True, exist_ok=True)
             self._log(node.name, "ready to accept connections")
-        self._spec.emit(POLICIES_EVENT, msgspec.to_builtins(await self.restarter.describe_host()))
+        self._spec.emit(RestartPolicies(await self.restarter.describe_host()))
         self._tasks.append(asyncio.create_task(self._log_retries()))
         is_first_run = len(list(self._spec.logs.parent.parent.glob("*/plan.toml"))) == 1
         mishaps = self.world.store.mishaps if is_first_run else ()
@@ -130,8 +133,8 @@ class SimulatedCluster(ClusterDefaults):
     async def read_containers(self) -> Mapping[str, Container]:
         return Project(self.world).seen
 
-    def describe(self) -> Mapping[str, Any]:
-        return {"cluster": self.name, "mode": "simulated", "endpoints": {}, "networks": []}
+    def describe(self) -> ClusterDescribed:
+        return ClusterDescribed(self.name, "simulated", endpoints={}, networks=[])
 
     async def down(self, keep: bool = False) -> None:
         for task in self._tasks:
@@ -166,4 +169,4 @@ class SimulatedCluster(ClusterDefaults):
         while True:
             since_ns = clock.monotonic_ns() - self._origin_ns
             await asyncio.sleep(WINDOW_S)
-            self._spec.emit(OVERLOAD_EVENT, {"since": since_ns, "lacks": CPU})
+            self._spec.emit(Overloaded(since=since_ns, lacks=CPU))

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-import msgspec
-
-from splitbrain.harness.core.events.projects import Backing, ProjectStorage, ServiceStorage
-from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.projects import Backing, ProjectDown, ProjectStorage, ServiceStorage
 from splitbrain.harness.core.protocols.fault_backend import Evidence
-from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN
 from testkit.simulation.faults import SimulatedFaults
 from testkit.simulation.stores import Store
 from testkit.simulation.world import World
@@ -33,7 +30,7 @@ class SimulatedRecreator:
                 for server in shard.servers:
                     shard.erase(server, token)
         services = {server.service: _describe_storage(store) for shard in world.shards for server in shard.servers}
-        self._emit(PROJECT_DOWN, msgspec.to_builtins(ProjectStorage(services)))
+        self._emit(ProjectDown(ProjectStorage(services)))
         return evidence
 
 

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-import msgspec
-
-from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.projects import Booted
 from splitbrain.harness.core.protocols.restarts import Sighting
 from splitbrain.harness.core.protocols.target import Node
-from splitbrain.harness.core.restarts import BOOT_EVENT, Boot, Host, HostedContainer, RestartPolicy
+from splitbrain.harness.core.restarts import Boot, Host, HostedContainer, RestartPolicy
 from testkit.simulation.servers import DOWN, Effect
 from testkit.simulation.world import World
 
@@ -61,7 +60,7 @@ class SimulatedRestarter:
         return ""
 
     def record_boot(self, boot: Boot) -> None:
-        self._emit(BOOT_EVENT, msgspec.to_builtins(boot))
+        self._emit(Booted(boot))
 
     def _describe(self, name: str) -> Sighting:
         server, conditions = self._servers[name], self._world.conditions

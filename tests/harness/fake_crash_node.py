@@ -6,6 +6,7 @@ from collections import defaultdict
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, MagicMock
 
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import Outcome
 from splitbrain.harness.core.protocols.points import CallPattern, Hit
@@ -75,7 +76,7 @@ class World:
         self.watch.configure_mock(update=AsyncMock(), forget=AsyncMock(), arm=AsyncMock(return_value="key"), wait_for_hit=self.wait_for_hit)
         self.watch.configure_mock(list_calls=AsyncMock(return_value=[]), has_recurred=AsyncMock(return_value=True))
         self.watch.list_unsynced.return_value, self.watch.list_done.return_value, self.watch.find_held.return_value = [], [], None
-        self.events = MagicMock(seen=[], now=itertools.count(0, 10**9).__next__)
+        self.events = MagicMock(log=Events(), now=itertools.count(0, 10**9).__next__)
         self.setup = MagicMock(failover_s=0.0)
         replaced = {
             "Session": lambda setup, running, workload, path, clock, mark: FakeSession(self, workload),
@@ -135,7 +136,7 @@ class World:
         return self.healings.pop(0) if self.healings else Outcome("healed")
 
     def check(self, setup, session, events, begun_ns):
-        assert (setup, session, events) == (self.setup, self.runner.session, self.events.seen) and begun_ns >= 0
+        assert (setup, session, list(events)) == (self.setup, self.runner.session, list(self.events.log)) and begun_ns >= 0
         self.steps.append("check")
         return judge(self.verdicts.pop(0) if self.verdicts else True)
 

@@ -42,4 +42,4 @@ class FakeLoad:
     async def drive(self):
         """Run all phases, and return the events."""
         await drive_load(self.inputs, self.parts)
-        return self.events.seen
+        return self.events.log.for_users()

@@ -18,6 +18,8 @@ from splitbrain.harness.cli.diagnostics import system_lines
 from splitbrain.harness.cli.diagnostics.manual_fault import ManualFault
 from splitbrain.harness.cli.diagnostics.view import FaultView
 from splitbrain.harness.core import fault_gate
+from splitbrain.harness.core.events.codec import encode_event
+from splitbrain.harness.core.events.faults import FaultsRequested
 from splitbrain.harness.core.hazards import assess_survey
 from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
@@ -131,7 +133,7 @@ class Project:
         store_plan(self.plan, folder / "plan.toml")
         (folder / "history.jsonl").touch()
         (folder / "schedule.toml").write_text(self.driver.recorded(self.ops, 0))
-        (folder / "events.jsonl").write_text(json.dumps({"time": 0, "event": "faults", "faults": self.driver.possible(MECHANISMS)}) + "\n")
+        (folder / "events.jsonl").write_text(json.dumps(encode_event(FaultsRequested(self.driver.possible(MECHANISMS)))) + "\n")
         return folder
 
 

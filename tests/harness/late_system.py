@@ -6,7 +6,6 @@ from collections import defaultdict
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import extract_phases
-from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.core.registry import find
@@ -120,10 +119,10 @@ class Run:
         self.took_s = self.events.now() / 1e9
 
     def list_events(self, name):
-        return [event for event in self.events.seen if event["event"] == name]
+        return [event for event in self.events.log.for_users() if event["event"] == name]
 
     def check(self, checker=""):
-        events, spec = self.events.seen, self.workload.judges()[0]
-        phases, expected = extract_phases(Events.of(events)), self.plan.consistency
+        events, spec = self.events.log.for_users(), self.workload.judges()[0]
+        phases, expected = extract_phases(self.events.log), self.plan.consistency
         context = CheckContext(nodes=list(self.nodes), phases=phases, is_run=True, events=events, expected=expected)
         return find("checkers", checker or spec.name)(**({} if checker else spec.options)).check(self.history, context)

@@ -41,7 +41,7 @@ class LabWithoutNft(PublishingLab):
 async def open_lab(kind):
     """Yield a lab with its fault backend as `plane`."""
     lab = kind()
-    lab.plane = AgentBackend(lab, lambda kind, fields: None, lambda line: None)
+    lab.plane = AgentBackend(lab, lambda event: None, lambda line: None)
     try:
         await lab.plane.open()
         yield lab

@@ -9,6 +9,7 @@ from splitbrain.harness.core.protocols.schedule import EpisodeStage
 from splitbrain.harness.run.workers.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
 from testkit import virtual_time
+from testkit.harness.stored_events import to_pair
 from tests.nemeses.schedule_drivers import S
 
 HEALTHY_S = 2
@@ -40,7 +41,7 @@ def play(tmp_path, made, system, measures=False, has_absent_nodes=lambda: False)
             end,
             now,
             interpreter.notify,
-            lambda _, fields: events.append(fields),
+            lambda event: events.append(to_pair(event)[1]),
             {"read"},
             measures,
             has_deposed_primary=lambda: time.monotonic() < system.deposed_until,
@@ -53,6 +54,6 @@ def play(tmp_path, made, system, measures=False, has_absent_nodes=lambda: False)
         await playing
         interpreter.journal.close()
         faults = [((op.time - start) / S, op.f, op.value.get("episode")) for op in ops if op.type == INVOKE and not op.is_client]
-        return faults, events, player.summarize(made.left_out_episodes)
+        return faults, events, to_pair(player.summarize(made.left_out_episodes))[1]
 
     return virtual_time.run(work)

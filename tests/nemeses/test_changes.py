@@ -18,6 +18,7 @@ from splitbrain.nemeses.membership import Membership
 from splitbrain.nemeses.rolling import Rolling
 from splitbrain.nemeses.shared import node_by_node as turns
 from splitbrain.nemeses.upgrade import Upgrade
+from testkit.harness.stored_events import to_pair
 
 NODES = ["n1", "n2", "n3"]
 ROLLING_PARAMS = {"by": "stop", "limit": 1.0, "pause": 0.0}
@@ -73,7 +74,7 @@ class FakeCluster(ClusterDefaults):
         self.target.world = self
         self.nodes = [Node(name, i) for i, name in enumerate(NODES)]
         self.up, self.sick, self.log, self.now, self.events = set(NODES), set(), [], {}, []
-        self.owed = PendingUndo(lambda kind, fields: self.events.append((kind, fields)))
+        self.owed = PendingUndo(lambda event: self.events.append(to_pair(event)))
         self.down, self.closing_after = {}, 99
 
     def view(self):

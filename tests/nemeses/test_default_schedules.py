@@ -13,6 +13,7 @@ from splitbrain.harness.run.preparation.survey import NodeRow, SystemReport, _ap
 from splitbrain.harness.store.admission import Admission
 from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule.episode_player import ESTIMATE_MARGIN, TYPICAL_EPISODE_T
+from testkit.harness.stored_events import collect_by_tag
 
 SEEDS = range(1, 21)
 
@@ -79,7 +80,7 @@ def test_look_proposes_a_partition_only_between_several_nodes(nodes, first):
 def test_more_time_is_not_advised_where_nothing_replaces_the_primary(fails_over):
     setup = set_up(Plan("redis", nemesis=["pause"], time_limit=8, admission=Admission(fails_over=fails_over)))
     events, workload = {}, SimpleNamespace(name="set", conditions=list)
-    record_intentions(SimpleNamespace(emit=events.setdefault), setup, workload, setup.schedule(setup.nodes), True, 3)
+    record_intentions(SimpleNamespace(emit=collect_by_tag(events)), setup, workload, setup.schedule(setup.nodes), True, 3)
     assert ("--time-limit" in events["conditions"]["failover_hint"]) == fails_over
 
 

@@ -102,7 +102,7 @@ async def test_power_loss_fails_and_is_undone_if_a_node_dies_during_it(tmp_path,
             return await inject(*args)
 
         monkeypatch.setattr(disk_lab.plane, "inject", after_a_death)
-        monkeypatch.setattr(disk_lab.plane, "emit", lambda event, fields: emitted.append((event, fields["nodes"])))
+        monkeypatch.setattr(disk_lab.plane, "emit", lambda event: emitted.append((event.tag, event.nodes)))
         outcome = await inject_fault(disk_lab, Power(), ["n1", "n2"])
         assert outcome.result == "failed" and "n1 has no process to pause" in outcome.why
         assert emitted == [("may-exit", ["n1", "n2"]), ("may-exit-no-more", ["n1", "n2"])]  # what failed is undone at once

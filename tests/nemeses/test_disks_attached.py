@@ -49,7 +49,7 @@ async def attached(tmp_path_factory):
             command = ["python3", "-I", "-u", "-c", WRITER, "/data"]
             image = recipe_tag(target, target.recipe())
             made.append(client.containers.run(image, command, name=name, detach=True, volumes=volumes, cap_drop=["ALL"]))
-        emit = lambda kind, fields: None  # noqa: E731
+        emit = lambda event: None  # noqa: E731
         spec = ClusterSpec(target, {}, [], f"da{os.getpid()}", folder / "logs", folder / "work", emit, print)
         cluster = DockerCluster(spec._replace(attach=Attach(containers=tuple(names))))
         await cluster.up()

@@ -3,6 +3,7 @@
 from itertools import pairwise
 from random import Random
 
+import msgspec
 import pytest
 
 from splitbrain.harness.core.errors import UsageError
@@ -14,6 +15,7 @@ from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.report.episodes import describe_episodes
 from splitbrain.nemeses.schedule.node_selectors import resolve_selector
 from splitbrain.nemeses.schedule.tempo import WriteMeter
+from testkit.harness.stored_events import to_pair
 from tests.checkers.coverage_runs import check_coverage, log_with_enough_ops
 from tests.nemeses.model_system import ModelSystem
 from tests.nemeses.played_episodes import play
@@ -134,7 +136,10 @@ def test_the_verdict_names_the_episodes_that_did_not_fit_and_its_time_limit_cove
 def test_a_stopped_run_does_not_blame_its_time_limit(tmp_path):
     made = driver(tmp_path, ISOLATE, time_limit_s=600.0)
     stage = EpisodeStage(0, 600 * S, lambda: S, None, None, (), False, None, None)
-    assert describe_episodes(made.make_player(stage).summarize({})) == "0 of 1 were played; the run was stopped before isolate-primary"
+    assert (
+        describe_episodes(to_pair(made.make_player(stage).summarize({}))[1])
+        == "0 of 1 were played; the run was stopped before isolate-primary"
+    )
 
 
 def test_an_episode_without_any_injected_fault_does_not_count_as_played(tmp_path):
@@ -181,7 +186,9 @@ def test_an_unsupported_fault_gives_way_to_its_fallback():
 @pytest.mark.parametrize("text", [ISOLATE, 'named = []\n[[line]]\nat = "0s"\nfault = "partition"\nfallback = "none"\n'])
 @pytest.mark.parametrize("obstacle", [{"mechanisms": {}}, {"allowed": ["pause"]}])
 def test_a_run_whose_faults_are_all_left_out_is_not_valid(tmp_path, text, obstacle):
-    faults = driver(tmp_path, text, **obstacle).possible(obstacle.get("mechanisms", {"links": Mechanism("links", "m")}))
+    faults = msgspec.to_builtins(
+        driver(tmp_path, text, **obstacle).possible(obstacle.get("mechanisms", {"links": Mechanism("links", "m")}))
+    )
     verdict = check_coverage(log_with_enough_ops(), faults=faults)
     assert verdict.valid == "unknown" and "none of the requested faults (partition)" in verdict.reason
 

@@ -48,7 +48,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab, pytest.mark.as
 async def beside():
     """A fault backend for three nodes, two of which have a TCP connection."""
     lab = Lab()
-    plane = AgentBackend(lab, lambda kind, fields: None, lambda line: None)
+    plane = AgentBackend(lab, lambda event: None, lambda line: None)
     enter = ["nsenter", "--net=" + lab.netns("n1")]
     try:
         await plane.open()

@@ -18,7 +18,7 @@ def lab():
 
 @pytest.fixture
 async def plane(lab):
-    made = AgentBackend(lab, lambda kind, fields: None, lambda line: None)
+    made = AgentBackend(lab, lambda event: None, lambda line: None)
     await made.open()
     here, away = lab.place, {"n3"}
 

@@ -61,7 +61,7 @@ async def any_plane(any_lab):
 
 
 async def open_backend(lab):
-    plane = AgentBackend(lab, lambda kind, fields: None, lambda line: None)
+    plane = AgentBackend(lab, lambda event: None, lambda line: None)
     await plane.open()
     yield plane
     await plane.close()

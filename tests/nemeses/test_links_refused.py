@@ -103,7 +103,7 @@ async def lab(request):
         pytest.skip(why)
     made = {**STAND_INS, **REAL}[request.param]()
     made.enter = {name: ["nsenter", "--net=" + made.netns(name)] for name in ("n1", "n2", "n3", "home")}
-    made.plane = AgentBackend(made, lambda kind, fields: None, lambda line: None)
+    made.plane = AgentBackend(made, lambda event: None, lambda line: None)
     with EchoServer(made.enter["n2"], NET + "2"):
         await made.plane.open()
         yield made

@@ -6,8 +6,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from splitbrain.harness.core.events.faults import Places
 from splitbrain.harness.core.protocols.fault import View
-from splitbrain.harness.core.protocols.points import PLACES, Hit
+from splitbrain.harness.core.protocols.points import Hit
 from splitbrain.harness.run.planning.tracing import count_places
 from splitbrain.nemeses.schedule.place_tries import PlaceTries
 from splitbrain.nemeses.schedule.point_triggers import PointTriggers
@@ -42,4 +43,4 @@ async def test_a_place_that_was_only_seen_is_not_recorded_as_tried(tried):
     triggers, events = make_triggers(AsyncMock(list_places=AsyncMock(return_value=["a", "b"]))), Mock()
     async with count_places(SimpleNamespace(awaits_rare_calls=True, untraced="", triggers=triggers), events):
         triggers.tries.on_held_node.update(tried)
-    events.emit.assert_called_once_with(PLACES, {"seen": ["a", "b"], "tried": tried})
+    events.emit.assert_called_once_with(Places(["a", "b"], tried))

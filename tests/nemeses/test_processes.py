@@ -10,6 +10,7 @@ import pytest
 
 from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.backends.undo import PendingUndo
+from splitbrain.harness.core.events.exits import MayExitNoMore
 from splitbrain.harness.core.protocols.cluster import Status
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.nemeses.agent.processes.process import is_stopped
@@ -18,6 +19,7 @@ from splitbrain.nemeses.memory import Memory
 from splitbrain.nemeses.scheduling import Scheduling
 from splitbrain.nemeses.slow_cpu import SlowCpu
 from splitbrain.nemeses.stop import Stop
+from testkit.harness.stored_events import to_pair
 from testkit.nemeses.lab import Lab, needs_lab, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -36,7 +38,8 @@ def lab():
 async def plane(lab):
     events, up = [], {}
 
-    def emit(kind, fields):
+    def emit(event):
+        kind, fields = to_pair(event)
         events.append((kind, fields))
         up[kind] = lab.services["n1"].poll() is None
 
@@ -168,7 +171,7 @@ async def test_final_heal_runs_pending_undo_actions_once(lab, plane):
 
 def test_only_a_survivor_of_a_limit_may_still_be_stopping():
     running = []
-    pending = PendingUndo(lambda kind, fields: running.extend(fields.get("running", ())))
+    pending = PendingUndo(lambda event: running.extend(event.running if isinstance(event, MayExitNoMore) else ()))
     pending.allow_exits_for("1", "limit:fds", ["n1", "n2"])
     pending.register("2", None, leaving=["n3"])
     pending.forget("1", down=["n2"])

@@ -4,6 +4,7 @@ import tomllib
 from itertools import pairwise
 from random import Random
 
+import msgspec
 import pytest
 
 from splitbrain.harness.core.errors import UsageError
@@ -228,7 +229,7 @@ def test_unsupported_fault_is_reported_with_a_reason(tmp_path):
         "clock": Mechanism("clock", works=False, why="ptrace is forbidden", mend="add SYS_PTRACE"),
     }
     schedule = driver(tmp_path, nemesis=["partition", "clock"], mechanisms=mechanisms)
-    assert schedule.possible(mechanisms) == {
+    assert msgspec.to_builtins(schedule.possible(mechanisms)) == {
         "partition": {"possible": True, "why": "", "mechanism": "nft"},
         "clock": {"possible": False, "why": "ptrace is forbidden; add SYS_PTRACE", "lacking": True},
     }

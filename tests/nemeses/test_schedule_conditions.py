@@ -13,6 +13,7 @@ from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
+from testkit.harness.stored_events import to_pair
 from tests.nemeses.schedule_drivers import S, make_driver
 
 NODES = ["n1", "n2", "n3", "n4", "n5"]
@@ -139,7 +140,7 @@ def test_failed_injection_triggers_no_followers_and_they_are_reported_idle(tmp_p
     )
     assert nemesis_invocations(made) == [(1.0, "kill", 1)]
     ops = [Op(0, S, "nemesis:0", INVOKE, "kill", {"line": 0, "target": "n5", "params": {}})]
-    assert [idle["says"] for idle in made.idle(ops)] == [
+    assert [idle.says for idle in made.idle(ops)] == [
         "line 2 (pause) waited for first begins, which did not happen",
         "line 3 (clock) was due at 70 s, after the time limit of 60 s",
     ]
@@ -154,7 +155,7 @@ def test_written_line_that_was_always_skipped_is_named(tmp_path, heading, result
     ops = [Op(0, S, "nemesis:0", INVOKE, "kill", {"line": 0})]
     ops += [Op(1, S, "nemesis:0", "fail" if each == "skipped" else "ok", "kill", {"line": 0, "result": each}, "no x") for each in results]
     named = {"line": 1, "fault": "kill", "says": "line 1 (kill) was skipped: no x", "skipped": True}
-    assert made.idle(ops) == ([named] if is_named else [])
+    assert [to_pair(idle)[1] for idle in made.idle(ops)] == ([named] if is_named else [])
 
 
 def test_count_conditions_count_by_outcome_from_their_start_event(tmp_path):
@@ -332,5 +333,5 @@ def test_the_default_mix_is_quiet_then_single_then_overlaps_at_moments_of_change
 def test_mix_omits_unsupported_faults_and_marks_the_rest_as_random():
     made = default_mix(impossible={"clock"})
     assert "clock" not in {line.fault for line in made.lines}
-    assert all(facts["drawn"] for facts in made.possible({}).values())
+    assert all(facts.drawn for facts in made.possible({}).values())
     assert made.idle([]) == []

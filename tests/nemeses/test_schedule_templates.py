@@ -1,5 +1,6 @@
 """Tests that each shipped schedule loads for 3 and 5 nodes and does what its description says, in simulated time."""
 
+import msgspec
 import pytest
 
 from splitbrain.harness.core.errors import UsageError
@@ -107,7 +108,7 @@ def test_a_minority_comes_up_first():
 
 def test_unsupported_fault_is_reported_and_unknown_schedule_is_refused():
     mechanisms = {"links": Mechanism("links", "nft"), "disk:power": Mechanism("disk:power", works=False, why="w")}
-    possible = driver("amnesia-majority", mechanisms=mechanisms).possible(mechanisms)
+    possible = msgspec.to_builtins(driver("amnesia-majority", mechanisms=mechanisms).possible(mechanisms))
     assert possible["power"] == {"possible": False, "why": "w", "lacking": True} and possible["partition"]["possible"]
     with pytest.raises(UsageError, match="neither a file nor a built-in schedule"):
         schedule_path("zombie-king")

@@ -8,6 +8,7 @@ from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preflight.promised import update_promise
 from splitbrain.harness.store.plan import Plan
 from splitbrain.targets.mariadb import Mariadb
+from testkit.harness.stored_events import to_pair
 from tests.targets.judged_surveys import default_faults, withheld
 from tests.targets.mysql_mock import Server, attach
 
@@ -135,7 +136,7 @@ async def test_run_records_promise_that_differs_from_plan(monkeypatch):
     _, (access,) = attach(monkeypatch, Server("11.8.2-MariaDB", innodb_snapshot_isolation="ON"))
     setup, events = set_up(Plan("mariadb")), []
     assert setup.plan.expected == "read-committed"
-    updated = await update_promise(setup, access, lambda *event: events.append(event))
+    updated = await update_promise(setup, access, lambda event: events.append(to_pair(event)))
     assert setup.plan.expected == "read-committed"
     assert updated.plan.expected == "snapshot-isolation" and events == [("promised", {"model": "snapshot-isolation"})]
 

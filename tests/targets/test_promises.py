@@ -16,6 +16,7 @@ from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.run.preflight.promised import update_promise
 from splitbrain.harness.store.plan import Plan
+from testkit.harness.stored_events import to_pair
 from tests.targets.promised_models import expected_model
 from tests.targets.shipped import DATABASES, SHIPPED
 
@@ -127,7 +128,7 @@ def test_user_target_may_omit_or_override_model():
 async def test_waiver_note_fits_the_workload(name, workload, options, note, monkeypatch):
     events = []
     monkeypatch.setattr(find("targets", "mongodb"), "read_settings", Target.read_settings)  # there is no server to ask
-    await update_promise(set_up(Plan(name, workload=workload, target_options=options)), None, lambda *event: events.append(event))
+    await update_promise(set_up(Plan(name, workload=workload, target_options=options)), None, lambda event: events.append(to_pair(event)))
     assert [note in fields["says"] for kind, fields in events if kind == "waived"] == ([True] if note else [])
 
 
@@ -137,6 +138,6 @@ async def test_invalid_verdict_notes_that_requested_stale_reads_are_documented(n
     for options, valid, warned in (({"reads": reads}, False, True), ({"reads": reads}, True, False), ({}, False, False)):
         events, results = [], SimpleNamespace(valid=valid, coverage={"faults": {}}, tested={}, example=None, checkers={})
         setup = set_up(Plan(target=name, workload="register", target_options=options))
-        await update_promise(setup, None, lambda kind, fields, events=events: events.append({"event": kind, "time": 0, **fields}))
-        add_run_facts(results, Events.of(events), tmp_path)
+        await update_promise(setup, None, events.append)
+        add_run_facts(results, Events(events), tmp_path)
         assert any(f"-o reads={cls.options['reads'].default} prevents" in text for text in results.warnings) == warned

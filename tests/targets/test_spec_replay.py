@@ -42,7 +42,7 @@ async def replay_in_memory(replay, constants, steps, folder):
     await directing.run(asyncio.Event())
     events.phase("end")
     results = check_path(folder, CheckRequest())
-    undone = [f"{event['action']}: {event['says']}" for event in events.seen if event["event"] == "step" and not event["done"]]
+    undone = [f"{event['action']}: {event['says']}" for event in events.log.for_users() if event["event"] == "step" and not event["done"]]
     return results.valid, list(results.counts), undone
 
 

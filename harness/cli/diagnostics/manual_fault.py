@@ -29,6 +29,11 @@ from splitbrain.harness.clusters.admission import confirm_dangerous_faults
 from splitbrain.harness.clusters.backends.damaged_files import damaged_by
 from splitbrain.harness.core.aliases import Aliases, list_node_aliases, resolve_name, resolve_names
 from splitbrain.harness.core.errors import EXIT_UNKNOWN, EXIT_VALID, LostError, SetupError, SplitbrainError, UsageError
+from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.cluster import AddressChanged, KubernetesReacted, LeftBehind, LeftBroken
+from splitbrain.harness.core.events.exits import DataDiscarded, ExitByOthers, JobFinished, StartFailed, UnexpectedExit
+from splitbrain.harness.core.events.faults import AgentLost, FaultInterrupted
+from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.cluster import Cluster, ClusterSpec, ExcludedContainer
@@ -141,18 +146,21 @@ class ManualFault:
             needs=frozenset() if ssh else frozenset({find("faults", self.result.fault).effect}),
         )
 
-    def _handle_event(self, kind: str, fields: Mapping[str, Any]) -> None:
-        if kind in ("agent-lost", "unexpected-exit", "exit-by-others", "job-finished", "start-failed"):
-            self.view.say(f"{kind}: {fields.get('says', '')}")
-        if kind == "address-changed" and fields["says"] not in self.result.moved:
-            self.result.moved.append(fields["says"])
-        if kind in ("data-discarded", "fault-interrupted") or (kind == "kubernetes" and fields["reason"] != "Unhealthy"):
-            self.view.say(fields["says"])
-        if kind in ("warning", "left-broken"):
-            self.view.say(f"warning: {fields['says']}")
-        if kind == "left-behind" and fields["what"] != "address":  # addresses are in `moved`
-            self.result.left_behind.append(fields["says"])
-            self.result.still_down += [fields["node"]] if fields["what"] == "down" else []
+    def _handle_event(self, event: Event) -> None:
+        match event:
+            case AgentLost() | UnexpectedExit() | ExitByOthers() | JobFinished() | StartFailed():
+                self.view.say(f"{event.tag}: {event.says}")
+            case AddressChanged() if event.says not in self.result.moved:
+                self.result.moved.append(event.says)
+            case DataDiscarded() | FaultInterrupted():
+                self.view.say(event.says)
+            case KubernetesReacted() if event.reason != "Unhealthy":
+                self.view.say(event.says)
+            case Warned() | LeftBroken():
+                self.view.say(f"warning: {event.says}")
+            case LeftBehind() if event.what != "address":  # addresses are in `moved`
+                self.result.left_behind.append(event.says)
+                self.result.still_down += [event.node] if event.what == "down" else []
 
     def _interrupt(self) -> None:
         if not self.stop.is_set():

@@ -158,7 +158,7 @@ async def _probe(cls: Any, attach: Attach) -> dict[str, Any]:
                 run_id=secrets.token_hex(3),
                 logs=Path(scratch) / "logs",
                 work=Path(scratch) / "work",
-                emit=lambda kind, fields: None,
+                emit=lambda event: None,
                 say=lambda line: None,
                 attach=attach,
                 offline=True,

@@ -19,6 +19,7 @@ from typing import Any
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import SplitbrainError, is_denied
+from splitbrain.harness.core.events.cluster import LeftOut, LeftOutContainer, Tidied
 from splitbrain.harness.core.node_roles import make_application_cluster, make_target_site
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSpec, ExcludedContainer
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
@@ -102,7 +103,7 @@ async def tidy_cluster(spec: ClusterSpec, cluster: ClusterDefaults) -> list[str]
             continue
         is_broken = isinstance(target, FileTarget) and not any(cluster.serves.get(node.name, True) for node in site.nodes)
         removed, remaining = await (_remove_once if is_broken else remove_run_data)(target, site, spec.run_id)
-        spec.emit("tidied", {"removed": removed, "left": remaining})
+        spec.emit(Tidied(removed, left=remaining))
         problems += [remaining] if remaining else []
     return problems
 
@@ -134,7 +135,7 @@ def announce_scope(spec: ClusterSpec, left_out: Sequence[ExcludedContainer]) -> 
     """Say what an attached run writes, and record and say which containers it leaves alone."""
     if cleanup_label(spec.application or spec.target, spec.run_id, spec.keep_data):
         spec.say(f"all data that clients write has {data_prefix(spec.run_id)} in its name, and is removed at the end")
-    spec.emit("left-out", {"containers": [{"name": each.name, "why": each.why} for each in left_out]})
+    spec.emit(LeftOut([LeftOutContainer(each.name, each.why) for each in left_out]))
     if left_out:
         reasons = dict.fromkeys((_name_for_owner(spec, each), each.why) for each in left_out)
         spec.say(f"no faults are injected into {format_exclusions(reasons)}")

@@ -39,7 +39,8 @@ from splitbrain.harness.clusters.backends.stopping import StoppingNodes, has_exi
 from splitbrain.harness.clusters.backends.undo import EXIT_REASONS, PendingUndo, Undo
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import LostError, SplitbrainError, Unsupported
-from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, Say
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.protocols.cluster import AgentHost, Say
 from splitbrain.harness.core.protocols.fault_backend import (
     ClockChange,
     Evidence,

@@ -9,8 +9,6 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-import msgspec
-
 from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone, AgentLink
 from splitbrain.harness.clusters.backends.kills import KilledNodes
 from splitbrain.harness.clusters.backends.other_harnesses import OtherHarnesses
@@ -18,7 +16,9 @@ from splitbrain.harness.clusters.backends.points import TracedNodes, restrict_ca
 from splitbrain.harness.clusters.backends.relay_degradation import mechanisms as relay_mechanisms
 from splitbrain.harness.clusters.backends.relay_partitions import RelayPartitions
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError
-from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, HostDefaults, LinkDefaults, Say
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.faults import AgentLost, Mechanisms
+from splitbrain.harness.core.protocols.cluster import AgentHost, HostDefaults, LinkDefaults, Say
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT
@@ -54,7 +54,7 @@ class AgentSession:
         except (OSError, AgentGone, AgentError) as error:
             problem = f"the fault agent did not start: {error}"
             raise SetupError(problem, "no fault was injected", "run `splitbrain doctor` to see what this machine is missing") from error
-        self.emit("mechanisms", {name: msgspec.to_builtins(mechanism) for name, mechanism in self._mechanisms.items()})
+        self.emit(Mechanisms(self._mechanisms))
 
     async def _open(self, sweep: Mapping[str, Sequence[int]] | None = None) -> None:
         """Start an agent and ask it which effects work. `sweep` (node -> pids) lists the processes to clean up after a lost agent."""
@@ -164,7 +164,7 @@ class AgentSession:
         """Notice the agent's death at once, even if no command is pending."""
         await link.gone.wait()
         if not self.closing:
-            self.emit("agent-lost", {"says": link.exit_message(), "tokens": list(self._in_agent)})
+            self.emit(AgentLost(link.exit_message(), tokens=list(self._in_agent)))
             self.say(f"{link.exit_message()}; its watchdog heals its faults, and a new agent is started")
             try:
                 await self._replace_agent()  # now: the watchdog may be dead too, and the faults must not last until the next command

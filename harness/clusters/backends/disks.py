@@ -23,7 +23,9 @@ from splitbrain.harness.clusters.backends.link_selection import dependent_nodes
 from splitbrain.harness.clusters.backends.node_locks import NodeLocks
 from splitbrain.harness.clusters.backends.stopping import StoppingNodes
 from splitbrain.harness.core.errors import LostError, Unsupported
-from splitbrain.harness.core.protocols.cluster import AgentHost, Emit
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.exits import MayExit, MayExitNoMore
+from splitbrain.harness.core.protocols.cluster import AgentHost
 from splitbrain.harness.core.protocols.fault_backend import Evidence, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.util.deadlines import scale_limit
 
@@ -340,7 +342,7 @@ class DiskFaults:
     async def _allow_exits(self, token: str, nodes: list[str], effect: str) -> None:
         """Allow these services to exit on their own during this effect, which is correct behaviour."""
         self._allowed_exits[token] = nodes, effect
-        self._backend.emit("may-exit", {"token": token, "nodes": nodes, "why": EXIT_REASONS[effect], "for_good": effect == "damage"})
+        self._backend.emit(MayExit(token, nodes, why=EXIT_REASONS[effect], for_good=effect == "damage"))
         await self._backend.host.allow_exits(token, nodes)
 
     async def end_allowed_exits(self, token: str) -> list[UndoEvidence]:
@@ -351,7 +353,7 @@ class DiskFaults:
         exited = [node for node in nodes if not (await self._backend.host.status(node)).running]
         started = await self._backend.start_again(exited)
         running = [node for node in nodes if name == "full" and node not in exited]  # after the other effects, they were restarted
-        self._backend.emit("may-exit-no-more", {"token": token, "nodes": nodes, "running": running})
+        self._backend.emit(MayExitNoMore(token, nodes, running))
         evidence: UndoEvidence = {"exercised": name == "damage", "in_place": started["in_place"]}
         return [{**evidence, "ended_by_themselves": sorted(started["nodes"])} if started["nodes"] else evidence]
 

@@ -17,7 +17,9 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone, AgentLink
 from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError, Unsupported
-from splitbrain.harness.core.protocols.cluster import AgentHost, Emit
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.faults import TracerLost
+from splitbrain.harness.core.protocols.cluster import AgentHost
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import (
     CALLS,
@@ -26,7 +28,6 @@ from splitbrain.harness.core.protocols.points import (
     OPTIONAL_POINT_EFFECT,
     POINT_EFFECT,
     RECORD_EFFECT,
-    TRACER_LOST,
     UNTRACED,
     Call,
     CallPattern,
@@ -211,7 +212,7 @@ class TracedNodes:
         """Record, once, that the nodes can no longer be traced, and kill them. Return the error to raise."""
         if not self._is_lost:
             self._is_lost = True
-            self._emit(TRACER_LOST, {"says": message})
+            self._emit(TracerLost(message))
             for armed in self._armed.values():
                 if not armed.hit.done():
                     armed.hit.set_result(None)

@@ -11,10 +11,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from typing import Any
 
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.exits import MayExit, MayExitNoMore
 from splitbrain.harness.core.protocols.fault_backend import UndoEvidence
 
 EXIT_REASONS: Mapping[str, str] = {"limit:memory": "its memory is limited", "limit:fds": "its file descriptors are limited"}
@@ -22,9 +23,9 @@ Undo = Callable[[], Awaitable[UndoEvidence]]
 
 
 class PendingUndo:
-    """The pending clean-up of one run. `emit` takes (kind of event, its fields)."""
+    """The pending clean-up of one run."""
 
-    def __init__(self, emit: Callable[[str, Mapping[str, Any]], None]) -> None:
+    def __init__(self, emit: Emit) -> None:
         self._emit = emit
         self._undo: dict[str, Undo] = {}
         self._locks: dict[str, asyncio.Lock] = {}  # held while a fault's undo function runs
@@ -73,7 +74,7 @@ class PendingUndo:
 
     def _allow_exits(self, token: str, nodes: list[str], why: str) -> None:
         self._allowed_exits[token] = nodes
-        self._emit("may-exit", {"token": token, "nodes": nodes, "why": why, "for_good": False})
+        self._emit(MayExit(token, nodes, why, for_good=False))
 
     def allowed_to_exit(self, token: str) -> Sequence[str]:
         """Return the nodes whose services were allowed to exit during this fault."""
@@ -85,4 +86,4 @@ class PendingUndo:
             return
         if nodes := self._allowed_exits.pop(token, []):
             running = [node for node in nodes if token in self._limits and node not in down]
-            self._emit("may-exit-no-more", {"token": token, "nodes": nodes, "running": running})
+            self._emit(MayExitNoMore(token, nodes, running))

@@ -18,7 +18,7 @@ from splitbrain.harness.clusters.clients.holding_relay import HoldingRelay
 from splitbrain.harness.clusters.clients.redirect import redirect_connections, set_client_site
 from splitbrain.harness.clusters.clients.relay_control import ClientRelay, can_filter_sockets, client_partition_mechanism
 from splitbrain.harness.core.errors import SetupError, Unsupported
-from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, HealEvidence, Mechanism, Pair, PlaneDefaults, UndoEvidence
 from splitbrain.harness.core.protocols.optional import with_defaults
 

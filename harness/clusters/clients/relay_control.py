@@ -26,7 +26,8 @@ from splitbrain.harness.clusters.clients.redirect import Address, relay_addresse
 from splitbrain.harness.clusters.clients.relay import BACKLOG
 from splitbrain.harness.clusters.clients.socket_filter import filter_unsupported_reason
 from splitbrain.harness.core.errors import LostError
-from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.faults import ClientRelayLost
 from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, Pair, PairEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
 from splitbrain.harness.core.protocols.target import Node
@@ -104,7 +105,7 @@ class ClientRelay:
                 self._listener_channel.close()
             self._listener_channel = None
         self._end_early(RELAY_LOST_MESSAGE)
-        self.emit("client-relay-lost", {"says": RELAY_LOST_MESSAGE})
+        self.emit(ClientRelayLost(RELAY_LOST_MESSAGE))
         await link.close()
         with contextlib.suppress(OSError):
             await self.open()

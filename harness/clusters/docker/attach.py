@@ -23,7 +23,7 @@ from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker.copies.events import emit_origin
 from splitbrain.harness.clusters.docker.engine import LABEL, ROLE, RUN, Engine
 from splitbrain.harness.clusters.docker.images import helper_tag
-from splitbrain.harness.clusters.docker.launches import LAUNCHES_EVENT, describe_launches
+from splitbrain.harness.clusters.docker.launches import describe_launches
 from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, find_shared_namespaces
 from splitbrain.harness.clusters.docker.states import ContainerState, classify_container
 from splitbrain.harness.core.aliases import Aliases, format_exclusions, format_name_list, resolve_names
@@ -88,7 +88,7 @@ def attach_to(engine: Engine, spec: ClusterSpec) -> tuple[list[Node], list[Exclu
         shared = NodeSharedNamespaces(nodes, find_shared_namespaces(engine))
         emit_origin(engine, spec, nodes[0].label)
         if spec.attach.compose:
-            spec.emit(LAUNCHES_EVENT, describe_launches(engine, nodes))
+            spec.emit(describe_launches(engine, nodes))
     if spec.attach.is_borrowed:
         with engine.translate_errors("recording the attached containers"):
             data_note = run_data.list_cleanup_labels(spec)

@@ -14,6 +14,8 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from functools import partial
 from typing import Any, ClassVar, TypeVar, cast
 
+from msgspec.structs import replace
+
 from splitbrain.harness.clusters.attached import run_data
 from splitbrain.harness.clusters.attached.restart_risks import ENDING_EFFECTS
 from splitbrain.harness.clusters.backends.agent import AgentBackend
@@ -50,6 +52,11 @@ from splitbrain.harness.clusters.docker.sdk_output import AttachedOutput, Create
 from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
 from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
 from splitbrain.harness.core.errors import LostError, SetupError
+from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.cluster import AddressChanged, ClusterDescribed, UntestedApplication
+from splitbrain.harness.core.events.exits import StartFailed
+from splitbrain.harness.core.events.faults import AgentLost
+from splitbrain.harness.core.events.run import EngineStalled, Warned
 from splitbrain.harness.core.protocols.addresses import MOVING_ADDRESSES
 from splitbrain.harness.core.protocols.cluster import (
     EMPTY_ENV,
@@ -122,7 +129,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             if self.spec.attach.is_borrowed:
                 self._baseline = await self._in_thread(Baseline, engine, self.nodes)
                 for warning in self._baseline.list_warnings() if self.spec.needs & ENDING_EFFECTS else ():
-                    self.spec.emit("warning", {"says": warning})
+                    self.spec.emit(Warned(warning))
             run_data.announce_scope(self.spec, self.left_out)
             self._sdk_output = AttachedOutput(engine, self.nodes, self.spec.emit)
         else:
@@ -187,10 +194,10 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         for name, error in failed.items():
             if not isinstance(error, SetupError) or not self._started:
                 raise error
-            self.spec.emit("start-failed", {"node": name, "says": error.seen})
+            self.spec.emit(StartFailed(name, error.seen))
         for name in nodes:
             if message := self._containers.describe_new_address(self._node(name)):
-                self.spec.emit("address-changed", {"node": name, "says": message})
+                self.spec.emit(AddressChanged(name, message))
         if not self._started:
             await self._first_start()
 
@@ -309,19 +316,17 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
     async def read_containers(self) -> Mapping[str, Container]:
         return await self._in_thread(partial(inspect_containers, with_data=True), self._connected_engine, self.nodes)
 
-    def describe(self) -> Mapping[str, Any]:
+    def describe(self) -> ClusterDescribed:
         """Describe what was created or attached to, and how it is reached."""
         attached = f"attached to {', '.join(node.label for node in self.nodes)}"
         description = attached if self.spec.attach else "containers created by the run"
         mode = "attached" if self.spec.attach else "made"
         routes = self._endpoints.describe() if self._endpoints is not None and self._nodes is not None else {}
-        summary: dict[str, Any] = {"cluster": self.name, "mode": mode, "says": description, "endpoints": routes}
-        if self.spec.attach.copy is not None:
-            summary["disposable"] = True
+        summary = ClusterDescribed(self.name, mode, description, routes, disposable=self.spec.attach.copy is not None)
         if self._created is not None:
-            return {**summary, "networks": [self._created.describe()], "image": self._image()}
+            return replace(summary, networks=[self._created.describe()], image=self._image())
         bridges = sorted({bridge for snapshot in self._containers.snapshots.values() for bridge in snapshot.bridges.values()})
-        return {**summary, "networks": [{"bridge": bridge} for bridge in bridges]}
+        return replace(summary, networks=[{"bridge": bridge} for bridge in bridges])
 
     async def down(self, keep: bool = False) -> None:
         """Heal, then remove what was created; attached containers keep running. A second call does nothing."""
@@ -388,8 +393,8 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             unused = self.apart.keys() - set(self.entry_point.proxies if self.entry_point else ())
             services, self.fragile = await self._in_thread(classify_non_members, self._connected_engine, self.nodes, unused)
             if services:
-                self.spec.emit("application", {"services": services})
-        self.spec.emit("endpoints", self._endpoints.describe())
+                self.spec.emit(UntestedApplication(services))
+        self.spec.emit(Endpoints(self._endpoints.describe()))
         if any(route.how == FORWARDER for route in self._endpoints.routes.values()):
             self.spec.say("clients reach the containers through a forwarder, over the connection to the Docker Engine")
         self._started, self._connected_engine.error_class = True, LostError
@@ -403,10 +408,10 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
         future.add_done_callback(self._pending.discard)
         return await asyncio.wrap_future(future)
 
-    def _emit(self, kind: str, fields: Mapping[str, Any]) -> None:
+    def _emit(self, event: Event) -> None:
         """Forward an event of the fault backend. Replace a lost agent at once, because its watchdog died with its container."""
-        self.spec.emit(kind, fields)
-        if kind == "agent-lost" and not self._ending:
+        self.spec.emit(event)
+        if isinstance(event, AgentLost) and not self._ending:
             task = asyncio.ensure_future(self._replace_agent())
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
@@ -467,7 +472,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
 
     def _follow_log_files(self) -> None:
         labels = run_labels(self.run_id, self.spec.owner_pid, "once")
-        self._containers.follow_log_files(labels, lambda says: self._emit_threadsafe("warning", {"says": says}))
+        self._containers.follow_log_files(labels, lambda says: self._emit_threadsafe(Warned(says)))
 
     def _find_offers(self) -> Sequence[Mechanism]:
         with self._connected_engine.translate_errors("inspecting the images"):
@@ -496,15 +501,15 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             self._nodes.restore, [node for node in self.nodes if node.name not in self.finished], labels
         )
         for name, message in moved.items():  # reported even if the heal failed
-            self.spec.emit("address-changed", {"node": name, "says": message})
+            self.spec.emit(AddressChanged(name, message))
         health_report = asyncio.ensure_future(self._report_broken_containers())  # meanwhile, since each of these steps may wait
         if self._started and self.needs_tidying:
             problems += await run_data.tidy_cluster(self.spec, self)
         if self._baseline is not None:
             skipped = {node.name for node in self.nodes if self._nodes.is_stopped(node)} | self.finished
             own_exits = await self._in_thread(self._nodes.list_own_exits, self.nodes)
-            for fields in await self._in_thread(self._baseline.describe_changes, self.serves, skipped, self.spec.logs, own_exits):
-                self.spec.emit("left-behind", fields)
+            for change in await self._in_thread(self._baseline.describe_changes, self.serves, skipped, self.spec.logs, own_exits):
+                self.spec.emit(change)
         await health_report
         return problems
 
@@ -553,4 +558,4 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
     def _on_engine_stall(self, lasted_s: float) -> None:
         """Record that the Engine kept a command waiting, so that this is not taken for an outage. Called in the command's thread."""
         if not self._ending:
-            self._emit_threadsafe("engine-stalled", {"lasted_s": round(lasted_s, 3)})
+            self._emit_threadsafe(EngineStalled(round(lasted_s, 3)))

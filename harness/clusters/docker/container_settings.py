@@ -57,8 +57,8 @@ def _find_origins(inspection: Inspection) -> Origins:
     if RUN in labels:  # a kept copy, whose file spells out all values
         return Origins(frozenset(), (), (SECRETS_FOLDER,))
     origin, folder = describe_origin(labels), labels[WORKING_DIR]
-    origins = read_origins(origin["files"], [*origin["env_files"], os.path.join(folder, ".env")], folder)
-    return origins if origin["files"] else origins._replace(secret_paths=(SECRETS_FOLDER,))
+    origins = read_origins(origin.files, [*origin.env_files, os.path.join(folder, ".env")], folder)
+    return origins if origin.files else origins._replace(secret_paths=(SECRETS_FOLDER,))
 
 
 def _is_of_live_copy(labels: Mapping[str, str]) -> bool:

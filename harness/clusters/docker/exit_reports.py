@@ -3,28 +3,27 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Collection, Mapping
-from typing import Any
+from collections.abc import Callable, Collection
 
 from splitbrain.harness.core.crash_codes import ABORT_CODES, TRAP_CODES
-from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.events.exits import NodeExit
 
 
 class ExitReports:
     """Passes events on to `emit`, or defers them. Any thread may call it."""
 
-    def __init__(self, emit: Emit) -> None:
+    def __init__(self, emit: Callable[[NodeExit], None]) -> None:
         self._emit = emit
         self._lock = threading.Lock()
-        self._deferred: list[tuple[str, Mapping[str, Any]]] | None = None
+        self._deferred: list[NodeExit] | None = None
 
-    def report(self, kind: str, fields: Mapping[str, Any]) -> None:
-        """Report the exit of the node in `fields`."""
+    def report(self, event: NodeExit) -> None:
+        """Report the exit of a node."""
         with self._lock:
             if self._deferred is None:
-                self._emit(kind, fields)
+                self._emit(event)
             else:
-                self._deferred.append((kind, fields))
+                self._deferred.append(event)
 
     def defer(self) -> None:
         """Keep all reports until `release`."""
@@ -35,6 +34,6 @@ class ExitReports:
         """Emit the deferred reports, except about the `explained` nodes. That a container was replaced explains no crash."""
         with self._lock:
             deferred, self._deferred = self._deferred or [], None
-            for kind, fields in deferred:
-                if fields["node"] not in explained or fields.get("code") in (*ABORT_CODES, *TRAP_CODES):
-                    self._emit(kind, fields)
+            for event in deferred:
+                if event.node not in explained or event.code in (*ABORT_CODES, *TRAP_CODES):
+                    self._emit(event)

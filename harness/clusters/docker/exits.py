@@ -9,26 +9,19 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Callable, Container
-from typing import NamedTuple
 
 import requests
 from docker.errors import APIError
+from msgspec.structs import replace
 
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.states import classify_container
+from splitbrain.harness.core.events.exits import ExitApart, ExitByOthers, JobFinished, NodeExit, UnexpectedExit
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 
 STATE_UPDATE_TIMEOUT_S, POLL_INTERVAL_S = 2.0, 0.05
-
-
-class ExitEvent(NamedTuple):
-    """The kind and message of the event for an exit. `finished` marks a completed job."""
-
-    kind: str
-    says: str
-    finished: bool = False
 
 
 class OtherRuns:
@@ -64,7 +57,7 @@ def classify_exit(
     non_members: Container[str],
     members_known: bool,
     is_service: bool = False,
-) -> ExitEvent:
+) -> NodeExit:
     """Classify a container's exit.
 
     `non_members` are the nodes that are not members of the target, and `members_known` says whether membership is known at all.
@@ -74,21 +67,21 @@ def classify_exit(
     is_non_member = node.name in non_members
     try:
         if not node.label:  # created by the run
-            return ExitEvent("unexpected-exit", f"{node.name} exited unexpectedly with code {code}{last_output}")
+            return UnexpectedExit(node.name, code, f"{node.name} exited unexpectedly with code {code}{last_output}")
         if code == 0 and not is_service and (is_non_member or not members_known) and _is_finished_job(engine, node.label):
-            return ExitEvent("job-finished", f"{node.name} exited with code 0, so it counts as a completed job", True)
+            return JobFinished(node.name, code, f"{node.name} exited with code 0, so it counts as a completed job")
         if others.may_have_killed(node):  # not a finding: `splitbrain fault kill` during a run, for example
             why = "possibly killed by another run that is attached to the same container"
-            return ExitEvent("exit-by-others", f"{node.name} exited with code {code}, {why}{last_output}")
+            return ExitByOthers(node.name, code, f"{node.name} exited with code {code}, {why}{last_output}")
     except (APIError, requests.RequestException):
         pass
     if is_non_member:
-        return ExitEvent("exit-apart", f"{node.name} exited with code {code}; no client uses it, so this is not a finding{last_output}")
-    return ExitEvent("unexpected-exit", f"{node.name} exited unexpectedly with code {code}{last_output}")
+        return ExitApart(node.name, code, f"{node.name} exited with code {code}; no client uses it, so this is not a finding{last_output}")
+    return UnexpectedExit(node.name, code, f"{node.name} exited unexpectedly with code {code}{last_output}")
 
 
-def inspect_exit(engine: Engine, container: str, closed_s: float) -> dict[str, int | bool]:
-    """Return the fields of an exit's event that say when the container ended, and whether its restart policy starts it again.
+def inspect_exit(engine: Engine, container: str, closed_s: float, event: NodeExit) -> NodeExit:
+    """Return an exit's event with the fields that say when the container ended, and whether its restart policy starts it again.
 
     `closed_s` is the Unix time of the Engine's event, which follows the last output. The container may have ended once more since then.
     """
@@ -97,13 +90,10 @@ def inspect_exit(engine: Engine, container: str, closed_s: float) -> dict[str, i
         state = inspection["State"]
         ended_s = min(closed_s, engine.to_local_time(state.get("FinishedAt")))
     except (APIError, requests.RequestException):
-        return {}
+        return event
     has_restarted = state.get("Running") and inspection.get("RestartCount")  # any other start resets the count
-    return {
-        "ended_wall_ns": round(ended_s * 1e9),
-        "closed_wall_ns": round(closed_s * 1e9),
-        "restarts": bool(state.get("Restarting") or has_restarted),
-    }
+    restarts = bool(state.get("Restarting") or has_restarted)
+    return replace(event, ended_wall_ns=round(ended_s * 1e9), closed_wall_ns=round(closed_s * 1e9), restarts=restarts)
 
 
 def _is_finished_job(engine: Engine, name: str) -> bool:

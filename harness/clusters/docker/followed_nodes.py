@@ -5,11 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, cast
-
-import msgspec
+from typing import cast
 
 from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker.copies.applier import CopyApplier
@@ -27,13 +25,16 @@ from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNames
 from splitbrain.harness.clusters.docker.site import DockerSite
 from splitbrain.harness.clusters.docker.stop_claims import StopClaims
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.events.cluster import Basis
+from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.cluster import Basis, LeftBroken
+from splitbrain.harness.core.events.exits import ExitApart, ExitByOthers, JobFinished, NodeExit, UnexpectedExit
+from splitbrain.harness.core.events.projects import RestartPolicies
+from splitbrain.harness.core.events.run import Untested
 from splitbrain.harness.core.protocols.cluster import (
     ClusterDefaults,
     HostDefaults,
 )
 from splitbrain.harness.core.protocols.target import Node
-from splitbrain.harness.core.restarts import POLICIES_EVENT
 
 
 class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
@@ -134,7 +135,7 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
 
     async def _record_policies(self) -> None:
         if self.restarter is not None:
-            self.spec.emit(POLICIES_EVENT, msgspec.to_builtins(await self.restarter.describe_host()))
+            self.spec.emit(RestartPolicies(await self.restarter.describe_host()))
 
     async def _record_health(self) -> None:
         if self.spec.attach:
@@ -149,11 +150,10 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
         try:
             broken = await asyncio.to_thread(self._health.find_broken, skipped, lambda: self.is_hurried)
         except SplitbrainError as error:  # the clean-up must go on
-            self.spec.emit("untested", {"says": f"the containers' health after the run is unknown: {error.seen}"})
+            self.spec.emit(Untested(says=f"the containers' health after the run is unknown: {error.seen}"))
             return
         for container, problem in broken.items():
-            fields = {"container": container, "problem": problem, "says": f"{container} {problem}"}
-            self.spec.emit("left-broken", {**fields, "is_borrowed": self.spec.attach.is_borrowed})
+            self.spec.emit(LeftBroken(container, problem, f"{container} {problem}", self.spec.attach.is_borrowed))
 
     def _take_on(self, node: Node) -> None:
         engine = self._connected_engine
@@ -181,7 +181,7 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
     def _on_stop(self, node: str) -> None:
         """Report a user's `docker stop`, which is not a finding and is not undone. Called in the events thread."""
         description = f"{self._node(node).label or node} was stopped with `docker stop`; it stays down"
-        self._exit_reports.report("exit-by-others", {"node": node, "says": description})
+        self._exit_reports.report(ExitByOthers(node, says=description))
 
     def _on_exit(self, node: str, code: int, last_output: str) -> None:
         """Classify and report an exit that the run did not request. Called in the events thread."""
@@ -192,13 +192,13 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
         exit_event = classify_exit(
             self._connected_engine, self._other_runs, self._node(node), code, last_output, unused, bool(self.spec.target.ports), is_service
         )
-        self.finished |= {node} if exit_event.finished else set()
+        self.finished |= {node} if isinstance(exit_event, JobFinished) else set()
         _, closed_s = self._containers.find_lifetime(node)
-        ending = inspect_exit(self._connected_engine, self._containers.container(self._node(node)), closed_s)
+        exit_event = inspect_exit(self._connected_engine, self._containers.container(self._node(node)), closed_s, exit_event)
         why_early = self._containers.explain_early_exit(self._node(node))
-        if exit_event.kind != "unexpected-exit" or not why_early or not (ending.get("restarts") or self._owes_start(node)):
-            self._exit_reports.report(exit_event.kind, {"node": node, "code": code, "says": exit_event.says, **ending})
-        elif not ending.get("restarts"):
+        if not isinstance(exit_event, UnexpectedExit) or not why_early or not (exit_event.restarts or self._owes_start(node)):
+            self._exit_reports.report(exit_event)
+        elif not exit_event.restarts:
             self._start_again(self._node(node), why_early)
 
     def _owes_start(self, node: str) -> bool:
@@ -211,17 +211,17 @@ class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):
     def _start_again(self, node: Node, why: str) -> None:
         """Do what an operator or a restart policy would do for a server that gave up its start by design, and warn about it."""
         says = f"a server gave up its start because {why}, and the run started it again; without `restart: on-failure`, yours stays down"
-        self._emit_threadsafe("untested", {"node": node.name, "says": says})
+        self._emit_threadsafe(Untested(node=node.name, says=says))
         labels = run_labels(self.run_id, self.spec.owner_pid, "holds")
         threading.Thread(target=self._containers.start_again, args=(node, labels), daemon=True).start()
 
-    def _emit_exit(self, kind: str, fields: Mapping[str, Any]) -> None:
-        if kind == "exit-apart" and self._health is not None:  # no checker reports these
-            self._health.note_exit(self._node(fields["node"]).label, fields["code"])
-        self._emit_threadsafe(kind, fields)
+    def _emit_exit(self, event: NodeExit) -> None:
+        if isinstance(event, ExitApart) and event.code is not None and self._health is not None:  # no checker reports these
+            self._health.note_exit(self._node(event.node).label, event.code)
+        self._emit_threadsafe(event)
 
-    def _emit_threadsafe(self, kind: str, fields: Mapping[str, Any]) -> None:
+    def _emit_threadsafe(self, event: Event) -> None:
         """Emit an event from another thread."""
         with contextlib.suppress(RuntimeError):  # the loop is over
             if self._loop is not None:
-                self._loop.call_soon_threadsafe(self.spec.emit, kind, fields)
+                self._loop.call_soon_threadsafe(self.spec.emit, event)

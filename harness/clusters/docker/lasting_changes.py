@@ -28,6 +28,7 @@ from splitbrain.harness.clusters.docker.orchestrators import explain_ban, find_o
 from splitbrain.harness.clusters.docker.states import STABLE_AFTER_S
 from splitbrain.harness.clusters.docker.stop_claims import describe_own_exit
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.events.cluster import LeftBehind
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.log_tail import quote_log
@@ -76,8 +77,8 @@ class Baseline:
 
     def describe_changes(
         self, serves: Mapping[str, bool], skipped: Collection[str], logs: Path, own_exits: Collection[str] = ()
-    ) -> list[dict[str, str]]:
-        """Return the fields of a `left-behind` event for each lasting change.
+    ) -> list[LeftBehind]:
+        """Return an event for each lasting change.
 
         `serves` holds the target's answer for the nodes that it checked; other restarted nodes must listen on a port again. `skipped` holds
         finished jobs and containers that their owner stopped, and `own_exits` the nodes that are down although no fault stopped them.
@@ -106,7 +107,7 @@ class Baseline:
                 "port": describe_moved_ports(name, read_host_ports(before), read_host_ports(inspected)),
                 "address": addresses and f"{name} has {addresses}; restart the programs that cached its old address",
             }
-            events += [{"node": node, "what": what, "says": message} for what, message in changes.items() if message]
+            events += [LeftBehind(node=node, what=what, says=message) for what, message in changes.items() if message]
         return events
 
     def _has_just_started(self, inspected: Inspected) -> bool:

@@ -9,14 +9,13 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Any
 
-import msgspec
 from docker.errors import APIError, NotFound
 
 from splitbrain.harness.clusters.attached.facts import MAX_CONFIG_BYTES
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import list_processes, read_small_file
 from splitbrain.harness.clusters.docker.storage import list_declared_mounts
-from splitbrain.harness.core.events.projects import ServiceLaunch
+from splitbrain.harness.core.events.projects import Launches, ServiceLaunch
 from splitbrain.harness.core.protocols.containers import parse_start_time
 from splitbrain.harness.core.protocols.server_programs import ServerProgram, list_server_programs
 from splitbrain.harness.core.protocols.target import Node
@@ -55,13 +54,13 @@ class _RunningContainer:
         return dict(stat)
 
 
-def describe_launches(engine: Engine, nodes: Sequence[Node]) -> dict[str, Any]:
-    """Return the fields of the event. A node whose container or image is gone is left out."""
+def describe_launches(engine: Engine, nodes: Sequence[Node]) -> Launches:
+    """Return how the nodes were started. A node whose container or image is gone is left out."""
     launches = {}
     for node in nodes:
         with contextlib.suppress(APIError):
             launches[node.name] = _inspect(engine, node)
-    return {"nodes": msgspec.to_builtins(launches)}
+    return Launches(launches)
 
 
 def _inspect(engine: Engine, node: Node) -> ServiceLaunch:

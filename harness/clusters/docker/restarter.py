@@ -8,7 +8,6 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Protocol
 
-import msgspec
 from docker.errors import APIError, NotFound
 
 from splitbrain.harness.clusters.backends.agent import AgentBackend
@@ -22,10 +21,11 @@ from splitbrain.harness.clusters.docker.restart_policies import read_host
 from splitbrain.harness.clusters.docker.roster import ChangingCluster
 from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.events.projects import Booted
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.restarts import HOST_RESTART_EFFECT, ONLY_ON_COPY, PROCESS_CRASH_EFFECT, Sighting
 from splitbrain.harness.core.protocols.target import Node
-from splitbrain.harness.core.restarts import BOOT_EVENT, Boot, Host, read_restart_policy
+from splitbrain.harness.core.restarts import Boot, Host, read_restart_policy
 
 TRACED = "servers that are traced for crash points cannot be started by Docker alone"
 
@@ -98,7 +98,7 @@ class DockerRestarter:
         return ""
 
     def record_boot(self, boot: Boot) -> None:
-        self._cluster.spec.emit(BOOT_EVENT, msgspec.to_builtins(boot))
+        self._cluster.spec.emit(Booted(boot))
 
     def _find_node(self, name: str) -> Node | None:
         return next((node for node in self._cluster.nodes if node.label == name), None)

@@ -26,9 +26,9 @@ from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.folders import NON_DATA_PATH
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.events.cluster import Basis, Change
+from splitbrain.harness.core.events.cluster import Basis, Change, NodeChanged
+from splitbrain.harness.core.events.run import Untested
 from splitbrain.harness.core.protocols.cluster import Cluster, ClusterSpec
-from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util.deadlines import Deadline
 
@@ -158,7 +158,7 @@ class Roster:
             self._cluster.dismiss(node)
         says = f"{node.name} {phrase or PHRASES[change]}"
         took_s = round(time.monotonic() - began, 3)
-        spec.emit(NODE_CHANGED, {"node": node.name, "change": change, "basis": basis, "took_s": took_s, "says": says})
+        spec.emit(NodeChanged(node.name, change, basis, took_s, says))
 
     async def _adopt_new(self, basis: Basis, began: float) -> None:
         """Make a node of each running container that the run's selection covers now."""
@@ -178,7 +178,7 @@ class Roster:
             node = _inherit_instance(numbered, sibling) if sibling else await asyncio.to_thread(self._detect, numbered)
         if found.label in self._strangers:
             says = f"the new container {found.label} was not seen to run {cluster.spec.target.name}, so it got no faults and no reads"
-            cluster.spec.emit("untested", {"says": says})
+            cluster.spec.emit(Untested(says=says))
         if node is None:
             return ""
         await cluster.admit(node, cluster.apart.get(sibling.name, "") if sibling else "")

@@ -26,7 +26,9 @@ from splitbrain.harness.clusters.docker.created import SDK_FOLDER, read_first_fi
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.watch import DOCKER_ERRORS
 from splitbrain.harness.core.error_words import explain_error
-from splitbrain.harness.core.protocols.cluster import Emit, SdkOutput
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.run import Untested
+from splitbrain.harness.core.protocols.cluster import SdkOutput
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.util.sdk_output import VARIABLE, Tail, make_piece
 
@@ -158,7 +160,7 @@ class AttachedOutput:
                         self._warn(file.nodes, f"{file.path}: {explain_error(error)}")
 
     def _warn(self, nodes: Sequence[str], why: str) -> None:
-        self._emit("untested", {"says": f"assertions of {' and '.join(nodes)} could not be read, so a failed one may be missing: {why}"})
+        self._emit(Untested(says=f"assertions of {' and '.join(nodes)} could not be read, so a failed one may be missing: {why}"))
 
 
 def blank_kept_lines(content: bytes, earlier: bytes) -> bytes:

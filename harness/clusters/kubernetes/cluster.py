@@ -29,6 +29,8 @@ from splitbrain.harness.clusters.kubernetes.selection import PodSelection, selec
 from splitbrain.harness.clusters.services import classify_other_services
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
+from splitbrain.harness.core.events.cluster import ClusterDescribed, Endpoints, Tidied, UntestedApplication
+from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.cluster import (
     EMPTY_ENV,
@@ -111,7 +113,7 @@ class KubernetesCluster(ClusterDefaults):
         containers = {node: each.container for node, each in self._inspected.items()}
         self._host = PodHost(self._kubectl, spec, self.nodes, containers, choose_agent_namespace(attach), choose_agent_image(attach))
         await self._host.up({node.name: [] if node.name in self.apart else node.own_ports(spec.target.ports) for node in self.nodes})
-        spec.emit("endpoints", self._host.describe_routes())
+        spec.emit(Endpoints(self._host.describe_routes()))
         self._started = True
 
     def _assign_nodes(self, selection: PodSelection) -> None:
@@ -136,12 +138,12 @@ class KubernetesCluster(ClusterDefaults):
         spec, seen = self.spec, {node: each.facts for node, each in self._inspected.items()}
         for node, each in self._inspected.items() if spec.needs & ENDING_EFFECTS else ():
             if each.facts.no_restart and not explain_data_loss(pods[node], each.container, False):  # the host warns of that
-                spec.emit("warning", {"says": each.facts.no_restart})
+                spec.emit(Warned(each.facts.no_restart))
         run_data.announce_scope(spec, self.left_out)
         if self.apart:
             services, self.fragile = classify_other_services(seen, find_calls(self._inspected), self.apart)
             if services:
-                spec.emit("application", {"services": services})
+                spec.emit(UntestedApplication(services))
 
     async def probe(self) -> Mapping[str, Mechanism]:
         """Attach as a run does, and return the available fault mechanisms."""
@@ -226,11 +228,11 @@ class KubernetesCluster(ClusterDefaults):
     async def read_containers(self) -> Mapping[str, Container]:
         return {node: each.facts for node, each in self._inspected.items()}
 
-    def describe(self) -> Mapping[str, Any]:
+    def describe(self) -> ClusterDescribed:
         """Describe the pods and how they are reached."""
         attach, pods = self.spec.attach, ", ".join(node.label for node in self.nodes)
         says = f"attached to {pods} in the namespace {attach.namespace} of {attach.context}"
-        return {"cluster": self.name, "mode": "attached", "says": says, "endpoints": self._pods.describe_routes(), "networks": []}
+        return ClusterDescribed(self.name, "attached", says, self._pods.describe_routes(), networks=[])
 
     async def down(self, keep: bool = False) -> None:
         """Heal, remove the run's data, then its agent pods and its lock. A second call does nothing."""
@@ -261,7 +263,7 @@ class KubernetesCluster(ClusterDefaults):
         with contextlib.suppress(SplitbrainError):  # a run that failed has not healed yet
             await self.plane.heal(closing=True)
         removed, left = await run_data.remove_run_data(self.spec.target, make_target_site(self), self.run_id)
-        self.spec.emit("tidied", {"removed": removed, "left": left})
+        self.spec.emit(Tidied(removed, left))
         return left
 
 

@@ -21,7 +21,7 @@ import sys
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import ClassVar
 
 from splitbrain.harness.clusters import sandbox, volumes
 from splitbrain.harness.clusters.backends.agent import AgentBackend
@@ -39,6 +39,8 @@ from splitbrain.harness.clusters.run_password import make_run_password
 from splitbrain.harness.clusters.sdk_variable import direct_assertions
 from splitbrain.harness.clusters.service_process import ServiceProcess, enter_netns
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.events.cluster import ClusterDescribed
+from splitbrain.harness.core.events.exits import UnexpectedExit
 from splitbrain.harness.core.protocols.cluster import (
     EMPTY_ENV,
     ClusterDefaults,
@@ -239,9 +241,7 @@ class LocalCluster(ClusterDefaults, HostDefaults):
         def on_exit(code: int) -> None:
             if not process.expected:
                 message = f"was killed by signal {signal.Signals(-code).name}" if code < 0 else f"exited with code {code}"
-                self.spec.emit(
-                    "unexpected-exit", {"node": node.name, "code": code, "says": f"{node.name} {message} unexpectedly{process.last_output}"}
-                )
+                self.spec.emit(UnexpectedExit(node.name, code, f"{node.name} {message} unexpectedly{process.last_output}"))
 
         argv = [str(self.root / LAUNCHER), *service.argv] if self.plane.points.launcher else service.argv
         try:
@@ -380,21 +380,14 @@ class LocalCluster(ClusterDefaults, HostDefaults):
         """Return the command that runs the fault agent as a child process."""
         return [*_agent_program(), "of", self.run_id]
 
-    def describe(self) -> Mapping[str, Any]:
+    def describe(self) -> ClusterDescribed:
         """Describe what was created, for events and the report."""
         message = "each node in a network namespace" if self.relays is None else f"nodes on loopback behind relays: {self._why_relay}"
         if self.network is not None:
             message = f"each node is a process; their network is {self.network.mechanism}"
         addresses = {node.name: self.listen(node) for node in self.nodes}
         endpoints = {name: f"its own address {address}" for name, address in addresses.items()}
-        return {
-            "cluster": self.name,
-            "mode": self.mode,
-            "says": message,
-            "endpoints": endpoints,
-            "addresses": addresses,
-            "networks": [NETWORK],
-        }
+        return ClusterDescribed(self.name, self.mode, message, endpoints, addresses, networks=[NETWORK])
 
     async def down(self, keep: bool = False) -> None:
         """Kill all nodes and the agent, and remove their data. A second call does nothing."""

@@ -104,17 +104,17 @@ class ConvergenceMonitor:
                 continue
             self.healed_event.clear()
 
-    async def conclude(self) -> Mapping[str, Any]:
-        """Make the last comparison and return the result as a dict."""
+    async def conclude(self) -> ConvergenceResult:
+        """Make the last comparison and return the result."""
         result = self.result
         if not self.waited_for and (large := self._find_large_nodes()):
             result.silent = dict.fromkeys(large, TOO_LARGE_REASON)
-            return result.to_dict()
+            return result
         differences = await self._compare(LAST_DUMP_TIMEOUT_S)
         result.still, result.still_keys = sum(len(each.entries) for each in differences), len(differences)
         result.unchanged_s = round(self.still_s, 2) if differences else 0.0
         result.examples = [each.truncate(MAX_LIST_ELEMENTS) for each in differences[:MAX_EXAMPLES]]
-        return result.to_dict()
+        return result
 
     def _find_large_nodes(self) -> list[str]:
         """Return the nodes that held more than MAX_ENTRIES entries in the last comparison."""

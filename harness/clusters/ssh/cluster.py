@@ -39,6 +39,9 @@ from splitbrain.harness.clusters.ssh.forward import PortForward
 from splitbrain.harness.clusters.ssh.host import REPLY_TIMEOUT_S, NodeHost, SupervisorError
 from splitbrain.harness.clusters.ssh.hosts import parse_hosts
 from splitbrain.harness.core.errors import LostError, SetupError, UsageError
+from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.cluster import ClusterDescribed, Endpoints, HostLost, SshHost
+from splitbrain.harness.core.events.exits import StartFailed, UnexpectedExit
 from splitbrain.harness.core.protocols.cluster import (
     EMPTY_ENV,
     ClusterDefaults,
@@ -155,7 +158,7 @@ class SshCluster(ClusterDefaults, HostDefaults):
         results = await asyncio.gather(*(self._in_thread(self._start, self._node(name)) for name in nodes), return_exceptions=True)
         for name, result in zip(nodes, results, strict=True):
             if isinstance(result, SetupError) and self._started:
-                self.spec.emit("start-failed", {"node": name, "says": result.seen})
+                self.spec.emit(StartFailed(name, result.seen))
             elif isinstance(result, BaseException):
                 raise result
         if not self._started:
@@ -286,11 +289,11 @@ class SshCluster(ClusterDefaults, HostDefaults):
         """Return no command: `agent_link` has one for each host."""
         return []
 
-    def describe(self) -> Mapping[str, Any]:
+    def describe(self) -> ClusterDescribed:
         """Describe the hosts and how they are reached."""
-        hosts = {name: {"host": str(host.host), "address": host.address, "kernel": host.facts.kernel} for name, host in self._hosts.items()}
+        hosts = {name: SshHost(str(host.host), host.address, host.facts.kernel) for name, host in self._hosts.items()}
         routes = {node.name: self._describe_route(node) for node in self.nodes}
-        return {"cluster": self.name, "mode": "hosts", "says": "one node per host", "endpoints": routes, "networks": [], "hosts": hosts}
+        return ClusterDescribed(self.name, "hosts", "one node per host", routes, networks=[], hosts=hosts)
 
     async def down(self, keep: bool = False) -> None:
         """Heal, stop all services, remove the run's directories and disconnect. A second call does nothing."""
@@ -327,19 +330,19 @@ class SshCluster(ClusterDefaults, HostDefaults):
             if not expected:
                 how = f"by signal {-code}" if code < 0 else f"with code {code}"
                 last_output = f"; {LAST_OUTPUT_MARKER}{last_line}" if last_line else ""
-                self._emit("unexpected-exit", {"node": name, "code": code, "says": f"{name} exited unexpectedly {how}{last_output}"})
+                self._emit(UnexpectedExit(name, code, f"{name} exited unexpectedly {how}{last_output}"))
 
         def on_lost(why: str) -> None:
             error = self._hosts[name].make_lost_error()
             says = f"the connection to {name} was lost: {why}"
-            self._emit("host-lost", {"node": name, "says": says, "left": error.left, "hint": error.way_out})
+            self._emit(HostLost(name, says, error.left, hint=error.way_out))
 
         return on_exit, on_lost
 
-    def _emit(self, kind: str, fields: Mapping[str, Any]) -> None:
+    def _emit(self, event: Event) -> None:
         with contextlib.suppress(RuntimeError):  # the loop is over
             if self._loop is not None and not self._ended:
-                self._loop.call_soon_threadsafe(self.spec.emit, kind, fields)
+                self._loop.call_soon_threadsafe(self.spec.emit, event)
 
     def _start(self, node: Node) -> None:
         target = self.runs(node.name)
@@ -368,7 +371,7 @@ class SshCluster(ClusterDefaults, HostDefaults):
         for (node, port), is_unreachable in zip([(node, port) for node in self.nodes for port in self._ports], unreachable, strict=True):
             if is_unreachable:
                 self._forwards[node.name, port] = PortForward(self._hosts[node.name].connection.transport, self.address(node), port)
-        self.spec.emit("endpoints", {node.name: self._describe_route(node) for node in self.nodes})
+        self.spec.emit(Endpoints({node.name: self._describe_route(node) for node in self.nodes}))
         if self._forwards:
             names = sorted({name for name, _ in self._forwards})
             self.spec.say(f"{', '.join(names)} cannot be reached directly from this machine, so clients connect through an ssh tunnel")

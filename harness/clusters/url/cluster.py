@@ -5,8 +5,8 @@ It implements only the part of `Cluster` that a run uses whose faults are those 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import IO, Any, ClassVar
+from collections.abc import Sequence
+from typing import IO, ClassVar
 
 from splitbrain.harness.clusters.attached.records import create_record, delete_record
 from splitbrain.harness.clusters.backends.client_names import clients_of
@@ -14,6 +14,9 @@ from splitbrain.harness.clusters.clients.url_relay import BYTES_PER_MB, UrlRelay
 from splitbrain.harness.clusters.url.backend import UrlBackend
 from splitbrain.harness.clusters.url.session import format_heal_command, list_places, remove_data
 from splitbrain.harness.clusters.url.site import UrlSite
+from splitbrain.harness.core.events.cluster import ClusterDescribed, LeftBehind, Tidied, Usage
+from splitbrain.harness.core.events.recovery import Retired
+from splitbrain.harness.core.events.run import Capped
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSpec, Say, Status
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.urls import URL_CLUSTER
@@ -61,30 +64,30 @@ class UrlCluster(UrlSite, ClusterDefaults):
             self.relay.retired = frozenset(nodes)
             self.relay.reset([(clients_of(home), node) for home in self.servers for node in nodes])
             says = f"{', '.join(nodes)} did not serve again after your command, so the final state was read only from the other servers"
-            self.spec.emit("retired", {"nodes": list(nodes), "says": says})
+            self.spec.emit(Retired(list(nodes), says))
 
-    def describe(self) -> Mapping[str, Any]:
+    def describe(self) -> ClusterDescribed:
         """Return the servers' addresses."""
         endpoints = {node: server.label for node, server in self.servers.items()}
-        return {"cluster": self.name, "mode": "attached", "says": ", ".join(endpoints.values()), "endpoints": endpoints, "networks": []}
+        return ClusterDescribed(self.name, "attached", ", ".join(endpoints.values()), endpoints, networks=[])
 
     async def down(self, keep: bool = False) -> None:
         """Remove the run's data, and record how much of its caps it used."""
         relay, problem = self.relay, ""
         await self.plane.stop_relay()
-        self.spec.emit("usage", {"connections": relay.peak, "refused": relay.refused, "megabytes": round(relay.traffic / BYTES_PER_MB, 3)})
+        self.spec.emit(Usage(connections=relay.peak, refused=relay.refused, megabytes=round(relay.traffic / BYTES_PER_MB, 3)))
         if relay.refused:
             caps = self.spec.caps
             is_share = caps.per_server and relay.peak < caps.connections
             cap = (
                 f"{caps.per_server} to a server, which spares the application's" if is_share else f"{caps.connections} (--max-connections)"
             )
-            self.spec.emit("capped", {"says": f"the run refused {relay.refused} of its own connections at the cap of {cap}"})
+            self.spec.emit(Capped(f"the run refused {relay.refused} of its own connections at the cap of {cap}"))
         if self.needs_tidying:
             removed, problem = await remove_data(self.spec.target, self.run_id)
-            self.spec.emit("tidied", {"removed": removed, "left": problem})
+            self.spec.emit(Tidied(removed, left=problem))
         if problem:
-            self.spec.emit("left-behind", {"says": f"{problem}; run `{format_heal_command(self.spec.target.run_facts.url_arguments)}`"})
+            self.spec.emit(LeftBehind(says=f"{problem}; run `{format_heal_command(self.spec.target.run_facts.url_arguments)}`"))
         else:
             delete_record(self.run_id)
         self.needs_tidying = False

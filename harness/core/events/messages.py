@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from splitbrain.harness.core.events.base import Event
 
 
@@ -34,3 +36,9 @@ class MessagesCounted(Event, frozen=True, tag="messages"):
     lost: int = 0
     not_kept: int = 0
     problems: list[tuple[str, str, int]] = []
+
+    @classmethod
+    def of(cls, counts: Mapping[str, int], problems: Mapping[tuple[str, str], int], time: int = 0) -> MessagesCounted:
+        """Return the event for a journal's counts, and for the number of violations by node and kind."""
+        totals = {name: counts.get(name, 0) for name in ("clients", "servers", "nodes", "lost", "not_kept")}
+        return cls(**totals, problems=[(node, kind, times) for (node, kind), times in problems.items()], time=time)

@@ -18,7 +18,8 @@ import msgspec
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.events.cluster import Basis
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.cluster import Basis, ClusterDescribed
 from splitbrain.harness.core.protocols.addresses import AddressMover
 from splitbrain.harness.core.protocols.applying import Applier
 from splitbrain.harness.core.protocols.containers import Container
@@ -31,7 +32,6 @@ from splitbrain.harness.core.protocols.recreation import Recreator
 from splitbrain.harness.core.protocols.restarts import Restarter
 from splitbrain.harness.core.protocols.target import Node, Target
 
-Emit = Callable[[str, Mapping[str, Any]], None]  # (kind of event, its fields): appends it to events.jsonl with the time
 Say = Callable[[str], None]  # prints a line for the user
 EMPTY_ENV: Mapping[str, str] = MappingProxyType({})
 
@@ -344,11 +344,8 @@ class Cluster(ClusterDefaults, Protocol):
 
     def file(self, name: str) -> str: ...
 
-    def describe(self) -> Mapping[str, Any]:
-        """Return what was created and how to reach it, for events and the report.
-
-        The form is {"cluster", "mode", "endpoints": {node: how}, "networks": [...]}.
-        """
+    def describe(self) -> ClusterDescribed:
+        """Return what was created and how to reach it, for events and the report."""
         ...
 
     async def down(self, keep: bool = False) -> None:

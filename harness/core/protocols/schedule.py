@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.core import defaults
 from splitbrain.harness.core.aliases import Aliases
+from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 
@@ -108,7 +109,7 @@ class EpisodeStage(NamedTuple):
     end_ns: int
     now: Callable[[], int]
     notify: Callable[[str, Any], None]
-    emit: Callable[[str, Mapping[str, Any]], None]
+    emit: Emit
     read_only: Collection[str]
     measures_failover: bool
     has_deposed_primary: Callable[[], bool]

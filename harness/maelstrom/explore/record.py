@@ -8,10 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.cluster import ClusterDescribed, Nodes
+from splitbrain.harness.core.events.codec import encode_event
+from splitbrain.harness.core.events.exits import UnexpectedExit
+from splitbrain.harness.core.events.messages import BadMessage, MessagesCounted, NetworkOpened
+from splitbrain.harness.core.events.run import PhaseBegan, Started
 from splitbrain.harness.core.message import encode
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.history.history import History
@@ -41,7 +46,7 @@ def record_order(setup: Setup, folder: Path, text: str) -> int:
         journal.record(n, sent, arrived, src, dest, lost, body)
     journal.close()
     (folder / "events.jsonl").write_bytes(
-        b"".join(encode(event) + b"\n" for event in _build_events(setup.nodes, execution, journal.counts))
+        b"".join(encode(encode_event(event)) + b"\n" for event in _build_events(setup.nodes, execution, journal.counts))
     )
     return 0
 
@@ -93,26 +98,20 @@ def _add_loss_fault(execution: Execution) -> list[Op]:
     return ops
 
 
-def _build_events(nodes: Sequence[str], execution: Execution, counts: Mapping[str, int]) -> list[dict[str, Any]]:
+def _build_events(nodes: Sequence[str], execution: Execution, counts: Mapping[str, int]) -> list[Event]:
     """Return the events that a real run would record, in simulated time."""
     says = "each node is a process in simulated time; the harness simulates the network and orders every message"
     fault_phase, final_phase = execution.phases
-    events: list[dict[str, Any]] = [
-        {"time": 0, "event": "start"},
-        {"time": 0, "event": "network", "says": says},
-        {"time": 0, "event": "nodes", "nodes": list(nodes), "roles": dict.fromkeys(nodes, "node"), "serving": list(nodes)},
-        {"time": 0, "event": "cluster", "cluster": "local", "mode": "simulated", "says": says},
-        {"time": fault_phase.start, "event": "phase", "phase": "fault"},
-        {"time": final_phase.start, "event": "phase", "phase": "final"},
+    events: list[Event] = [
+        Started(),
+        NetworkOpened(says),
+        Nodes(list(nodes), roles=dict.fromkeys(nodes, "node"), serving=list(nodes)),
+        ClusterDescribed("local", "simulated", says),
+        PhaseBegan("fault", time=fault_phase.start),
+        PhaseBegan("final", time=final_phase.start),
     ]
+    end = final_phase.end
     for node, kind, sentence in execution.says:
-        if kind == "unexpected-exit":
-            events.append({"time": final_phase.end, "event": kind, "node": node, "code": None, "says": sentence})
-        else:
-            events.append({"time": final_phase.end, "event": "bad-message", "node": node, "kind": kind, "says": sentence})
-    totals = {name: counts.get(name, 0) for name in ("clients", "servers", "nodes", "lost", "not_kept")}
-    return [
-        *events,
-        {"time": final_phase.end, "event": "messages", **totals, "problems": []},
-        {"time": final_phase.end, "event": "phase", "phase": "end"},
-    ]
+        is_exit = kind == "unexpected-exit"
+        events.append(UnexpectedExit(node, says=sentence, time=end) if is_exit else BadMessage(node, kind, sentence, time=end))
+    return [*events, MessagesCounted.of(counts, {}, end), PhaseBegan("end", time=end)]

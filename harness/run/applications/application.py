@@ -6,11 +6,12 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import Any
 
-from splitbrain.harness.core.behind import BEHIND_EVENT
 from splitbrain.harness.core.durations import parse_max_outage
-from splitbrain.harness.core.fixes import RISKS_EVENT
+from splitbrain.harness.core.events.load import Behind, Via
+from splitbrain.harness.core.events.recovery import NotRecovered
+from splitbrain.harness.core.events.run import Warned
+from splitbrain.harness.core.events.subject import RisksRead
 from splitbrain.harness.core.node_roles import list_serving_nodes, make_application_cluster, make_target_site
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.protocols.cluster import Say
@@ -63,16 +64,16 @@ class Application:
         """Record the application, and that the load goes through it."""
         system = next(node.instance.system for node in self._database.cluster.nodes if node.instance and node.instance.serves)
         programs = sorted(set(filter(None, self._entry.proxies.values())))
-        self._events.emit(BEHIND_EVENT, {"application": self.name, "database": system, "nodes": self.nodes, "proxies": programs})
+        self._events.emit(Behind(application=self.name, database=system, nodes=self.nodes, proxies=programs))
         loaded = {*self.nodes, *self.layout.servers}
         on_the_way = [node for node, program in self._entry.proxies.items() if program or node in loaded]
-        self._events.emit("via", {"nodes": self.nodes, "port": self._entry.port, "name": self.name, "proxies": on_the_way})
+        self._events.emit(Via(self.nodes, self._entry.port, self.name, proxies=on_the_way))
 
     async def bring_up(self, folder: Path) -> None:
         """Check the application and set it up, as if it were the run's only target. Then try the probe."""
         target, cluster, access = self.running
         for warning in await call_hook(target.preflight, make_target_site(cluster)):
-            self._events.emit("warning", {"says": warning})
+            self._events.emit(Warned(warning))
         await await_ready(target, cluster, access, folder)
         self._database.cluster.needs_application_tidying = True
         await retry_hook(target, "set_up", cluster, folder)
@@ -84,7 +85,7 @@ class Application:
         probe = DatabaseProbe(self._database, self._events)
         if obstacle := await probe.find_obstacle():
             says = f"the database cannot be probed, so its outages cannot be told from those of {self.name}: {obstacle}"
-            self._events.emit("warning", {"says": says})
+            self._events.emit(Warned(says))
         else:
             self._probe = probe
 
@@ -94,7 +95,7 @@ class Application:
         if self._probe is None:
             yield
             return
-        self._has_risky_database = any(event["event"] == RISKS_EVENT and event["found"] for event in self._events.seen)
+        self._has_risky_database = any(event.risks.found for event in self._events.log.select(RisksRead))
         probing = asyncio.create_task(self._probe.watch())
         try:
             yield
@@ -139,12 +140,12 @@ class Application:
             return f"{self.name} was still failing at {self._events.now() / SECOND:.1f} s"
         return ""
 
-    async def await_recovery(self, primaries: PrimaryWatcher, say: Say, stop: asyncio.Event) -> list[dict[str, Any]]:
+    async def await_recovery(self, primaries: PrimaryWatcher, say: Say, stop: asyncio.Event) -> list[NotRecovered]:
         """Wait for the application after the final heal. Emit and return an event `not-recovered` for each node that stays broken."""
         await self._await_demotion(primaries, stop)
         unrecovered = await self.recovery.wait(say, stop)
-        for fields in unrecovered:
-            self._events.emit("not-recovered", fields)
+        for event in unrecovered:
+            self._events.emit(event)
         return unrecovered
 
     async def _await_demotion(self, primaries: PrimaryWatcher, stop: asyncio.Event) -> None:

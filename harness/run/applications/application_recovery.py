@@ -11,9 +11,10 @@ import re
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
-from typing import Any
+from typing import NamedTuple
 
 from splitbrain.harness.core.error_words import reword_op_error
+from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.service import is_answer, is_read_only_txn
 from splitbrain.harness.run.workers.interpreter import SECOND
@@ -26,9 +27,19 @@ CLASSIFICATION = re.compile(r"^(Definite|Indefinite|UndeclaredReply): ")  # the 
 THROTTLED = re.compile(r"\bstatus 429\b")
 UNAUTHORIZED = re.compile(r"\bstatus 40[13]\b")
 # Why failures prove nothing, and what to do about it.
-RATE_LIMIT = {"doubt": "it limits the rate of requests", "hint": "raise that limit for the test, or lower --rate"}
-REFUSED_LOGIN = {"doubt": "its login may only have expired", "hint": "use a token that outlasts the run, or a `login` step"}
-RARE_FAILURES = {"doubt": "too few to be sure that a fault is the cause", "hint": "a smaller pool shows a broken connection more clearly"}
+
+
+class _Doubt(NamedTuple):
+    """Why a node's failures may be no finding, and how to settle that."""
+
+    says: str = ""
+    hint: str = ""
+
+
+NO_DOUBT = _Doubt()
+RATE_LIMIT = _Doubt("it limits the rate of requests", "raise that limit for the test, or lower --rate")
+REFUSED_LOGIN = _Doubt("its login may only have expired", "use a token that outlasts the run, or a `login` step")
+RARE_FAILURES = _Doubt("too few to be sure that a fault is the cause", "a smaller pool shows a broken connection more clearly")
 
 
 @dataclass
@@ -119,8 +130,8 @@ class ApplicationRecovery:
         outage_s = (self._now() - max(load.wrote_at for load in self._nodes.values())) / SECOND
         return min(self.limit_s, self._max_outage_s) if outage_s > self._max_outage_s else self.limit_s
 
-    async def wait(self, say: Callable[[str], None], stop: asyncio.Event) -> list[dict[str, Any]]:
-        """Wait for all nodes, and return the fields of an event `not-recovered` for each that has had its time in vain."""
+    async def wait(self, say: Callable[[str], None], stop: asyncio.Event) -> list[NotRecovered]:
+        """Wait for all nodes, and return an event for each that has had its time in vain."""
         began, is_announced = self._now(), False
         while (failing := self.list_failing()) and not stop.is_set():
             waited_s = self._measure_wait_s()
@@ -130,21 +141,21 @@ class ApplicationRecovery:
             if self._now() - began >= 2 * self.limit_s * SECOND:
                 if waited_s < self.limit_s:  # the database was down too: the checkers decide
                     break
-                return [RARE_FAILURES | self._describe_node(node, waited_s) for node in failing if self._fails_rarely(self._nodes[node])]
+                return [self._describe_node(node, waited_s, RARE_FAILURES) for node in failing if self._fails_rarely(self._nodes[node])]
             if waited_s >= ANNOUNCE_AFTER_S and not is_announced:
                 say(f"requests to {', '.join(failing)} still fail; waiting up to {self._choose_limit_s():.0f} s")
                 is_announced = True
             await asyncio.sleep(POLL_S)
         return []
 
-    def _describe_node(self, node: str, waited_s: float) -> dict[str, Any]:
+    def _describe_node(self, node: str, waited_s: float, doubt: _Doubt = NO_DOUBT) -> NotRecovered:
         load = self._nodes[node]
-        fields = {"node": node, "waited_s": round(waited_s, 1), "says": _describe_errors(load)}
-        for status, doubt in ((THROTTLED, RATE_LIMIT), (UNAUTHORIZED, REFUSED_LOGIN)):
+        for status, doubt_of_status in ((THROTTLED, RATE_LIMIT), (UNAUTHORIZED, REFUSED_LOGIN)):
             other_errors = [error for error in load.errors if error and not status.search(error)]
             if len(other_errors) < min(MIN_FAILURES, load.recent_failures):
-                return fields | doubt
-        return fields
+                doubt = doubt_of_status
+                break
+        return NotRecovered(node, round(waited_s, 1), _describe_errors(load), doubt=doubt.says, hint=doubt.hint)
 
     def _fails_rarely(self, load: _NodeLoad) -> bool:
         return load.recent_failures > 0 and load.wrote_at > self.faulted_at

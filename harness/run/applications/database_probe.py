@@ -12,8 +12,10 @@ import itertools
 from typing import Any
 
 from splitbrain.harness.clusters.attached.run_data import data_prefix
-from splitbrain.harness.core.behind import PROBE_CONNECTIONS, PROBE_KEY, PROBED_EVENT
+from splitbrain.harness.core.behind import PROBE_CONNECTIONS, PROBE_KEY
 from splitbrain.harness.core.error_words import explain_error
+from splitbrain.harness.core.events.load import DatabaseProbed
+from splitbrain.harness.core.events.run import Untested
 from splitbrain.harness.core.node_roles import list_serving_nodes
 from splitbrain.harness.core.protocols.capabilities import Register, Set, client_of, is_blocking, missing
 from splitbrain.harness.core.protocols.fault import Running
@@ -104,7 +106,7 @@ class DatabaseProbe:
                 problem = explain_error(error)
             finally:
                 await _close(client)
-        self._events.emit("untested", {"says": f"a cache could hide lost writes, since the database could not be read directly: {problem}"})
+        self._events.emit(Untested(says=f"a cache could hide lost writes, since the database could not be read directly: {problem}"))
         return []
 
     async def _read_back(self, client: Any) -> list[ProbeLoss]:
@@ -167,7 +169,7 @@ class DatabaseProbe:
 
     def _store_batch(self) -> None:
         if self._batch:
-            self._events.emit(PROBED_EVENT, {"probes": self._batch})
+            self._events.emit(DatabaseProbed(self._batch))
             self._batch = []
 
 

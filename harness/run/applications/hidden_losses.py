@@ -12,16 +12,16 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple
 
-import msgspec
-
 from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.events.recovery import WritesInDoubt
+from splitbrain.harness.core.events.run import Untested
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.core.util.formatting import format_count
-from splitbrain.harness.core.write_doubts import CONFLICT, DOUBT_EVENT, INCOMPLETE, WriteDoubt
+from splitbrain.harness.core.write_doubts import CONFLICT, INCOMPLETE, WriteDoubt
 from splitbrain.harness.history.keys import has_named_key
 from splitbrain.harness.run.applications.application import Application
 from splitbrain.harness.run.applications.probe_losses import ProbeLoss
@@ -105,7 +105,7 @@ class HiddenLosses:
             await asyncio.sleep(CONTROL_PAUSE_S)
         if problem:
             says = f"a cache could hide lost writes, since {application.name} could not be read after a restart: {problem}"
-            self._events.emit("untested", {"says": says})
+            self._events.emit(Untested(says=says))
             return
         await reader.read_again()
         self._is_uncached = not application.layout.other_stores
@@ -136,7 +136,7 @@ class HiddenLosses:
         observed = f"the database lost {count} that Splitbrain had sent to it directly"
         suspects = [add for loss in losses for add in self._list_suspects(loss)]
         if not suspects or not self._final_reads:
-            self._events.emit("untested", {"says": f"{observed}, so the same faults could lose writes of {name}"})
+            self._events.emit(Untested(says=f"{observed}, so the same faults could lose writes of {name}"))
             return
         says = f"{observed}, but {name} still shows its own from that time, probably from a cache"
         hint = f"{self._choose_hint()}; if {name} writes more safely than the probe, tell the probe with -o database.OPTION=VALUE"
@@ -156,7 +156,7 @@ class HiddenLosses:
         return CACHE_HINT if self._plan.compose_files or self._application is None else f"{COPY_HINT}, or {CACHE_HINT}"
 
     def _record(self, doubt: WriteDoubt) -> None:
-        self._events.emit(DOUBT_EVENT, msgspec.to_builtins(doubt))
+        self._events.emit(WritesInDoubt(doubt))
 
 
 async def _are_shown(writes: Sequence[Written], reader: Reader) -> bool:

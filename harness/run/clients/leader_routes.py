@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
+from splitbrain.harness.core.events.base import EventSink
+from splitbrain.harness.core.events.load import LeaderReads
 from splitbrain.harness.core.followers import generalize_refusal, is_built_in
-from splitbrain.harness.core.not_leader import LEADER_READS_EVENT, NOT_LEADER, is_not_leader
+from splitbrain.harness.core.not_leader import NOT_LEADER, is_not_leader
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.readiness import EventSink
 from splitbrain.harness.core.service import is_answer, is_read_only_txn
 from splitbrain.harness.run.clients.client_routes import ClientRoutes
 from splitbrain.harness.run.watchers.node_follower import can_move_clients
@@ -90,7 +91,7 @@ class LeaderRoutes:
         is_refused = op.type == FAIL and is_not_leader(op.error)
         if is_read and is_refused and not self._has_refused_read:
             self._has_refused_read = True
-            self._events.emit(LEADER_READS_EVENT, {})
+            self._events.emit(LeaderReads())
         if not is_read:
             self._note_leader(op)
         if thread in self._moved_at:

@@ -12,13 +12,15 @@ A poll would report the new primary too late, so the clients' own operations dec
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
 
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.load import WritesHeld
 from splitbrain.harness.core.generators import PENDING, Context, Generator, Thread
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.core.service import WRITES_HELD, is_answer, is_read_only_txn
+from splitbrain.harness.core.service import is_answer, is_read_only_txn
 
 LATE_NS = 250_000_000
 RETRY_PAUSE_NS = 200_000_000  # below the shortest outage that is reported
@@ -28,7 +30,7 @@ HELD_READS, MAX_HOLD_NS = 10, 200_000_000  # a hold ends at the first of these l
 class WriteGate:
     """Follows the clients' operations, and decides whether a thread may write. `emit` records an event."""
 
-    def __init__(self, read_only: Collection[str], emit: Callable[[str, dict[str, Any]], object]) -> None:
+    def __init__(self, read_only: Collection[str], emit: Emit) -> None:
         self._read_only, self._emit = read_only, emit
         self._invoked: dict[Thread, int] = {}
         self._failed_at: dict[Thread, int] = {}  # the threads whose last operation was not served
@@ -84,7 +86,7 @@ class WriteGate:
 
     def _release(self, now: int) -> None:
         if self._held_since is not None:
-            self._emit(WRITES_HELD, {"since": self._held_since, "until": now})
+            self._emit(WritesHeld(self._held_since, until=now))
             self._held_since = None
 
 

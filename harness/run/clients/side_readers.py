@@ -14,10 +14,9 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import Any
 
-import msgspec
-
+from splitbrain.harness.core.events.load import SideReadDone, SideReadersBegan
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.row_events import READ_EVENT, READERS_EVENT, SideRead
+from splitbrain.harness.core.row_events import SideRead
 from splitbrain.harness.core.util.user_code import call_in_thread
 from splitbrain.harness.history.keys import has_named_key
 from splitbrain.harness.run.workers.client_worker import ClientWorker
@@ -42,7 +41,7 @@ class SideReaders:
 
     async def watch(self, is_loading: Callable[[], bool]) -> None:
         """Read from the first acknowledged write until the load ends."""
-        self._events.emit(READERS_EVENT, {"is_promised": self._is_promised})
+        self._events.emit(SideReadersBegan(self._is_promised))
         while not self._sets:
             await asyncio.sleep(PAUSE_S)
         await asyncio.gather(*(self._keep_reading(number, is_loading) for number in range(len(self.workers))))
@@ -86,4 +85,4 @@ class SideReaders:
 
     def _record(self, node: str, key: Any, began: int, before: frozenset[int], elements: frozenset[int]) -> None:
         read = SideRead(node, self._sets[key], began, sorted(elements - before), sorted(before - elements))
-        self._events.emit(READ_EVENT, msgspec.to_builtins(read))
+        self._events.emit(SideReadDone(read))

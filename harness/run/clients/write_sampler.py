@@ -18,9 +18,10 @@ from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
+from splitbrain.harness.core.events.load import WritesSampled
 from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.write_samples import SAMPLE_EVENT, WriteSample
+from splitbrain.harness.core.write_samples import WriteSample
 from splitbrain.harness.history.keys import split_named_key
 from splitbrain.harness.run.workers.client_worker import ClientWorker
 from splitbrain.harness.store.events import EventLog
@@ -198,7 +199,7 @@ class WriteSampler:
                 undecided.append(write)
             elif not any(self.pool.is_overtaken(write, reads[write.key]) for reads in answers):
                 sample.missing.append(write.index_of_ack)
-        self._events.emit(SAMPLE_EVENT, msgspec.to_builtins(sample))
+        self._events.emit(WritesSampled(sample))
         return undecided
 
     async def _read_keys(self, worker: ClientWorker, writes: Sequence[Written]) -> Mapping[Any, Op]:

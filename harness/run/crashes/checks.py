@@ -5,14 +5,13 @@ from __future__ import annotations
 import textwrap
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Sequence
-from typing import Any
 
 from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.check.jobs.checker_options import make_checker
 from splitbrain.harness.check.witnesses.verify import check_and_verify
 from splitbrain.harness.compiled.policy import NotCompiled, run_without_compiling
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.util.formatting import format_count
@@ -26,13 +25,13 @@ NODE_CHECKERS = (CheckerSpec("not-recovered"), CheckerSpec("unexpected-exit"))
 MAX_EFFECT_CHARS = 300
 
 
-def check_session(setup: Setup, session: Session, events: Sequence[dict[str, Any]], reads_began_ns: int) -> Results:
+def check_session(setup: Setup, session: Session, events: Events, reads_began_ns: int) -> Results:
     """Return the verdict on the session so far, with the reads since this time as its final reads. `events` are those of the session."""
     workload = session.workload
     history = History(list(session.ops))
     phases = [Phase("final", reads_began_ns, max([reads_began_ns, *(op.time for op in session.ops[-1:])]) + 1)]
     expected = setup.plan.expected or workload.model
-    context = CheckContext(expected, list(workload.context.nodes), phases, events=list(events), is_run=True)
+    context = CheckContext(expected, list(workload.context.nodes), phases, events=events.for_users(), is_run=True)
     specs = [spec for spec in (*workload.judges(), *setup.target.judges(setup.plan.target_options)) if not spec.informs]
     verdicts = {spec.name: _check(spec, history, context) for spec in specs}
     verdicts |= {spec.name: verdict for spec in NODE_CHECKERS if (verdict := _check(spec, history, context)).valid is False}

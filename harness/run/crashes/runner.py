@@ -27,6 +27,8 @@ import msgspec
 
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, Unsupported
+from splitbrain.harness.core.events.exits import StartFailed
+from splitbrain.harness.core.events.faults import FaultRequest, FaultsRequested
 from splitbrain.harness.core.followers import ask_ready
 from splitbrain.harness.core.leader_groups import LeaderGroups
 from splitbrain.harness.core.node_roles import list_serving_nodes, make_target_site
@@ -110,7 +112,7 @@ class CrashRunner:
         self.session = Session(
             self.setup, self.running, workload, path, self.events.now, lambda op: self.watch.mark(classify_op(self.target, op))
         )
-        self._first_event = len(self.events.seen)
+        self._first_event = len(self.events.log)
         self.checking_s = 0.0
         self._maintained = set()
 
@@ -126,11 +128,11 @@ class CrashRunner:
         for name in faults:
             found[name] = mechanism = mechanisms.get(get_effect(name)) or Mechanism("", works=False, why="this cluster does not support it")
             if mechanism.works:
-                kinds[FAULTS[name].kind] = {"possible": True, "why": "", "mechanism": mechanism.name, "drawn": True}
+                kinds[FAULTS[name].kind] = FaultRequest(possible=True, why="", mechanism=mechanism.name, drawn=True)
             elif name in required:
                 hint = "; or ".join(filter(None, (mechanism.mend, "sweep with --nemesis kill")))
                 raise SetupError(f"{FAULTS[name].kind} cannot be injected here: {mechanism.why}", "nothing was tested", hint)
-        self.events.emit("faults", {"faults": kinds})
+        self.events.emit(FaultsRequested(kinds))
         return found
 
     async def find_node(self, role: str) -> str:
@@ -471,14 +473,14 @@ class CrashRunner:
 
     async def _restart(self, is_first: bool = False) -> bool:
         """Heal everything, and return whether all nodes serve again. Raise SetupError if the harness is to blame that one does not."""
-        first_event = len(self.events.seen)
+        first_event = len(self.events.log)
         await self._heal()
         if is_first or self.target.reforms:
             with contextlib.suppress(SetupError):  # the nodes that stay down are reported below
                 await retry_hook(self.target, "form_cluster", self.cluster, self.folder)
         is_up = await self._poll_quickly() and len(self.serving) == 1
         if not is_up and await await_recovery(self.target, self.cluster, self.access, self.events, self.folder / "logs"):
-            failed_starts = [event["says"] for event in self.events.seen[first_event:] if event["event"] == "start-failed"]
+            failed_starts = [event.says for event in self.events.log.copy(first_event).select(StartFailed)]
             if left := [*await self.plane.traces(), *failed_starts]:
                 raise SetupError(f"a fault could not be undone: {'; '.join(left)}", way_out="splitbrain doctor")
             return False
@@ -519,7 +521,7 @@ class CrashRunner:
         begun_ns = self.events.now()
         if is_up:
             await self.read()
-        results = check_session(self.setup, self.session, self.events.seen[self._first_event :], begun_ns)
+        results = check_session(self.setup, self.session, self.events.log.copy(self._first_event), begun_ns)
         self.checking_s += (self.events.now() - begun_ns) / 1e9
         return results
 

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import msgspec
 
+from splitbrain.harness.core.events.codec import encode_event
+from splitbrain.harness.core.events.faults import ConditionsDeclared
+from splitbrain.harness.core.events.recovery import NotRecovered
+from splitbrain.harness.core.events.run import RunLost
 from splitbrain.harness.core.masking import mask_json
 from splitbrain.harness.core.op import FAIL, INVOKE, NEMESIS, OK
-from splitbrain.harness.core.protocols.conditions import EVENT as CONDITIONS
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions
 from splitbrain.harness.run.crashes.runner import FEW_OPS, CrashRunner
 from splitbrain.harness.store.crashes import CRASHED_ARCHIVE, SCENE_FILE, read_crash
@@ -17,7 +20,7 @@ async def run_single_crash(runner: CrashRunner) -> None:
     """Carry out the plan's crash, and end with the heal and the final reads that the checkers of a run expect."""
     crash = read_crash(runner.setup.plan.crash)
     events = runner.events
-    events.emit(CONDITIONS, msgspec.to_builtins(DeclaredConditions([])))
+    events.emit(ConditionsDeclared(DeclaredConditions([])))
     await runner.check_faults(crash.faults, crash.faults)
     runner.open_session(runner.folder / "history.jsonl")
     session = runner.session
@@ -34,11 +37,11 @@ async def run_single_crash(runner: CrashRunner) -> None:
         if outcome.results is not None and outcome.results.valid is True:
             runner.archive.unlink(missing_ok=True)
         if outcome.missed:
-            events.emit("lost", {"says": f"{crash.describe()} was not tested: {outcome.missed.text()}"})
+            events.emit(RunLost(f"{crash.describe()} was not tested: {outcome.missed.text()}"))
         elif outcome.unwritable:
-            events.emit("lost", {"says": outcome.unwritable})
+            events.emit(RunLost(outcome.unwritable))
         events.phase("heal")
-        down = [event for event in events.seen if event["event"] == "not-recovered"]
+        down = [encode_event(event) for event in events.log.select(NotRecovered)]
         session.record(NEMESIS, INVOKE, "heal", {"of": "all"})
         left = await runner.plane.traces()
         evidence = {"healed": not left, "left": left, "ours": left, "tokens": {}}

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
-from splitbrain.harness.core.protocols.applying import CHANGE_PENDING
+from splitbrain.harness.core.events.projects import ChangePending
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.private_targets import has_fixed_load
 from splitbrain.harness.core.protocols.workload import Workload
@@ -165,6 +165,6 @@ def _set_up_after_recreation(inputs: LoadInputs, loaded: Running, clients: Clien
 
     recreator.after_up = after_up
     if (applier := inputs.running.cluster.applier) is not None:
-        inputs.events.emit(CHANGE_PENDING, {})
+        inputs.events.emit(ChangePending())
         applier.follower = ChangedSystem(inputs.setup.plan, inputs.running, inputs.events, second_set_up, clients.forget_sessions)
     inputs.events.listeners.append(second_set_up.on_event)

@@ -8,11 +8,13 @@ from functools import partial
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.events.base import EventSink
+from splitbrain.harness.core.events.load import Backoff, ClientsPaused
+from splitbrain.harness.core.events.run import Untested
 from splitbrain.harness.core.protocols.capabilities import is_blocking
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.readiness import EventSink
 from splitbrain.harness.core.write_samples import IS_SAMPLING
 from splitbrain.harness.run.clients.client_routes import ClientRoutes, EntryRoutes
 from splitbrain.harness.run.clients.leader_routes import LeaderRoutes
@@ -99,7 +101,7 @@ class Clients:
     @contextlib.contextmanager
     def retry_soon(self) -> Iterator[None]:
         """Let failing clients retry soon during the block, so that the end of an outage is seen promptly."""
-        self._events.emit("backoff", {"max_s": LOAD_BACK_OFF_MAX_S})
+        self._events.emit(Backoff(LOAD_BACK_OFF_MAX_S))
         for worker in (*self.workers, *self._readers):
             worker.max_backoff_s = LOAD_BACK_OFF_MAX_S
         yield
@@ -109,7 +111,7 @@ class Clients:
     def pause(self, is_paused: bool) -> None:
         """Keep the clients disconnected while an attached system recovers, or let them connect again."""
         if is_paused != self._is_paused:
-            self._events.emit("clients-paused", {"paused": is_paused})
+            self._events.emit(ClientsPaused(is_paused))
         self._is_paused = is_paused
         if is_paused:
             self.was_paused = True
@@ -126,7 +128,7 @@ class Clients:
         if not can_move_clients(self._workload):
             if unloaded := [node for node in nodes if node not in self.serving]:
                 says = f"{', '.join(unloaded)} got only the final reads, since this workload's clients must stay with their nodes"
-                self._events.emit("untested", {"says": says})
+                self._events.emit(Untested(says=says))
             return
         self.serving[:] = nodes  # `routes` and the clients' restarts share this list
         for thread, worker in enumerate(self.workers):

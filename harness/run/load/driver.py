@@ -14,9 +14,8 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Any
 
-import msgspec
-
 from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.events.load import LoadEnded
 from splitbrain.harness.core.generators import Thread
 from splitbrain.harness.core.op import NEMESIS
 from splitbrain.harness.core.protocols.full_disk import DISK_FULL
@@ -96,7 +95,7 @@ class LoadDriver:
         self._observers.start()
         try:
             await self._run_phases()
-            self._events.emit("lag", msgspec.to_builtins(self._interpreter.summary()))
+            self._events.emit(LoadEnded(self._interpreter.summary()))
         finally:
             self._observers.close()
             await self._faults.driver.triggers.close()
@@ -104,8 +103,8 @@ class LoadDriver:
             await self._parts.plane.stop_relay()
             self._interpreter.journal.close()
             self._record.store()
-        for fields in self._record.list_idle_lines(has_ended_early=self._parts.load_stop.event.is_set()):
-            self._events.emit("idle-line", fields)
+        for idle_line in self._record.list_idle_lines(has_ended_early=self._parts.load_stop.event.is_set()):
+            self._events.emit(idle_line)
         if self._healer.lost is not None:
             raise self._healer.lost
 

@@ -11,7 +11,7 @@ from typing import Any
 from splitbrain.harness.core.durations import AssumedSeconds
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.cluster import Say
-from splitbrain.harness.core.protocols.schedule import EPISODES_EVENT, EpisodeStage
+from splitbrain.harness.core.protocols.schedule import EpisodeStage
 from splitbrain.harness.run.applications.application import Application
 from splitbrain.harness.run.load.phases import LoadStop, Phases
 from splitbrain.harness.run.load.system_state import SystemState
@@ -84,7 +84,7 @@ class Episodes:
                 task.cancel()
         if playing.done() and not playing.cancelled():
             playing.result()  # a run whose episodes broke off must not pass as one that played them
-        self._events.emit(EPISODES_EVENT, player.summarize(self._driver.left_out_episodes))
+        self._events.emit(player.summarize(self._driver.left_out_episodes))
 
     def _make_stage(self, start_ns: int, end_ns: int, notify: Callable[..., None]) -> EpisodeStage:
         system, target = self._system, self._system.running.target

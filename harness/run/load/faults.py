@@ -11,6 +11,9 @@ from typing import Any
 
 from splitbrain.harness.core.aliases import list_node_aliases
 from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.events.cluster import Backends
+from splitbrain.harness.core.events.faults import FaultsRequested, IdleLine
+from splitbrain.harness.core.events.primaries import FailoverTimes
 from splitbrain.harness.core.generators import Thread
 from splitbrain.harness.core.node_roles import (
     find_other_services,
@@ -55,13 +58,13 @@ class Faults:
             data_nodes=self._member_count - len(controllers),
         )
         self._possible = self.driver.possible(mechanisms)
-        self.may_cut_power = bool(self._possible.get("power", {}).get("possible"))
+        self.may_cut_power = "power" in self._possible and self._possible["power"].possible
 
     def record_intentions(self, workload: Workload, settle_s: float) -> None:
         """Record what the run is meant to exercise. The checkers later compare that with what happened."""
         setup, events = self._setup, self._events
-        events.emit("faults", {"faults": self._possible})
-        events.emit("failover", {"T": setup.failover_s, "settle_s": settle_s, "promised_s": setup.load_target.majority_outage_s})
+        events.emit(FaultsRequested(self._possible))
+        events.emit(FailoverTimes(setup.failover_s, settle_s, promised_s=setup.load_target.majority_outage_s))
         record_intentions(events, setup, workload, self.driver, self._elections, self._member_count)
 
     def make_workers(self, plane: Any, system: SystemState, logs: Path) -> dict[Thread, Any]:
@@ -82,7 +85,7 @@ class Faults:
         with contextlib.suppress(SplitbrainError):  # on failure they stay listed as left out
             self._backends = list(await self._cluster.backends())
         if self._backends:
-            self._events.emit("backends", {"nodes": self._backends})
+            self._events.emit(Backends(self._backends))
 
     async def settle_disks(self) -> None:
         """Sync the disks, so that a power cut does not lose what the set-up wrote."""
@@ -111,6 +114,6 @@ class ScheduleRecord:
         with contextlib.suppress(OSError):  # full disk; the history has the same data
             write_schedule(self._path, self._driver.recorded(self._ops, self.start_ns))
 
-    def list_idle_lines(self, has_ended_early: bool) -> list[Mapping[str, Any]]:
+    def list_idle_lines(self, has_ended_early: bool) -> list[IdleLine]:
         """Return the requested faults that were never tried, but not those that an early end of the load explains."""
-        return [line for line in self._driver.idle(self._ops) if not has_ended_early or line.get("point") or line.get("skipped")]
+        return [line for line in self._driver.idle(self._ops) if not has_ended_early or line.point or line.skipped]

@@ -15,14 +15,14 @@ import msgspec
 
 from splitbrain.harness.core.coordination import ROW_DECIDED
 from splitbrain.harness.core.errors import summarize_error
-from splitbrain.harness.core.events.primaries import Diagnosis, Inquiry
+from splitbrain.harness.core.events.primaries import Diagnosis, FailoverAwaited, Inquiry, PrimaryDemoted
 from splitbrain.harness.core.failures import get_expectation
 from splitbrain.harness.core.failures.coordinators import COORDINATOR_DOWN
 from splitbrain.harness.core.failures.declaration import Expectation
 from splitbrain.harness.core.failures.failover_waits import compute_usual_wait_s
 from splitbrain.harness.core.failures.steps import ABSENCE_S
 from splitbrain.harness.core.node_roles import list_serving_nodes, make_target_site
-from splitbrain.harness.core.protocols.failover_managers import AWAITED_EVENT, DEMOTED_EVENT, FailoverManager, HasFailoverManager
+from splitbrain.harness.core.protocols.failover_managers import FailoverManager, HasFailoverManager
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.watchers.active_faults import ActiveFault
 from splitbrain.harness.run.watchers.primary_claims import Sighting
@@ -103,7 +103,7 @@ class ManagerWatcher:
         if not self._is_active(fault):
             return
         if (cure := await _ask(manager.advise_on_demotion())) is not None:
-            self._events.emit(DEMOTED_EVENT, {"node": primaries[0], "cure": msgspec.to_builtins(cure)})
+            self._events.emit(PrimaryDemoted(node=primaries[0], cure=cure))
         self._notify(ROW_DECIDED)
 
     async def _inspect_manager(self) -> FailoverManager | None:
@@ -140,7 +140,7 @@ class ManagerWatcher:
             unseen=tuple(node for node in others if self._was_unseen(node, since)),
             keeps_role=primary in self._system.primaries.claims.get_ranks(),
         )
-        self._events.emit(AWAITED_EVENT, msgspec.to_builtins(inquiry))
+        self._events.emit(FailoverAwaited(inquiry))
         return inquiry
 
 

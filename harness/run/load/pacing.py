@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.generators.bursts import stagger_in_bursts
 from splitbrain.harness.core.generators.spare_clients import SpareClients
-from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.protocols.conditions import Overlap
 from splitbrain.harness.core.protocols.private_targets import has_fixed_load
 from splitbrain.harness.core.protocols.workload import Workload

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
-from typing import Any
 
-from splitbrain.harness.check.rules.stray_load import STRAY_LOAD
+from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.faults import TracerLost
+from splitbrain.harness.core.events.load import StrayLoad
+from splitbrain.harness.core.events.run import Capped
 from splitbrain.harness.core.op import INVOKE, NEMESIS, Op
 from splitbrain.harness.core.protocols.cluster import Say
-from splitbrain.harness.core.protocols.points import TRACER_LOST
 from splitbrain.harness.run.recovery.heal_worker import is_recovery
 from splitbrain.harness.run.workers.interpreter import SECOND
 from splitbrain.harness.store.events import EventLog
@@ -53,9 +53,9 @@ class LoadStop:
         self._is_single_failure = is_single_failure
         self.event = asyncio.Event()
 
-    def on_event(self, event: Mapping[str, Any]) -> None:
+    def on_event(self, event: Event) -> None:
         """End the load if the nodes are gone with their tracer."""
-        if event["event"] == TRACER_LOST:
+        if isinstance(event, TracerLost):
             self.event.set()
 
     def end_faults(self, problem: str) -> None:
@@ -64,12 +64,12 @@ class LoadStop:
             return
         self._say(f"ending the load: {problem}")
         if not self._is_single_failure:  # that leaves nothing unplayed
-            self._events.emit("capped", {"says": f"the load ended early, at {self._events.now() / SECOND:.1f} s: {problem}"})
+            self._events.emit(Capped(f"the load ended early, at {self._events.now() / SECOND:.1f} s: {problem}"))
         self.event.set()
 
     def end_stray_load(self, address: str, writes: int) -> None:
         """End a load that writes to a system at which the run was not pointed."""
-        self._events.emit(STRAY_LOAD, {"address": address, "writes": writes})
+        self._events.emit(StrayLoad(address, writes))
         self._say(f"ending the load: its writes go to {address}, and not to the nodes")
         self.event.set()
 
@@ -83,5 +83,5 @@ class LoadStop:
         await cap_reached.wait()
         if not self._phases.has_reached("heal"):
             says = f"the load ended early, at the cap of {max_traffic_mb:g} MB of traffic (--max-traffic)"
-            self._events.emit("capped", {"says": says})
+            self._events.emit(Capped(says))
         self.event.set()

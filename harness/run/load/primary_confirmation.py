@@ -9,8 +9,9 @@ import asyncio
 import logging
 
 from splitbrain.harness.core.errors import summarize_error
+from splitbrain.harness.core.events.primaries import PrimaryConfirmed
 from splitbrain.harness.core.node_roles import make_target_site
-from splitbrain.harness.core.protocols.failover_managers import CONFIRMED_EVENT, HasFailoverManager
+from splitbrain.harness.core.protocols.failover_managers import HasFailoverManager
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.run.load.phases import Phases
 from splitbrain.harness.run.load.system_state import SystemState
@@ -30,7 +31,7 @@ async def watch_confirmation(system: SystemState, phases: Phases, events: EventL
     while phases.current == "settle" and system.is_failover_pending():
         if primary := await _find_confirmed_primary(target, system):
             system.pending_failovers.rule_out()
-            events.emit(CONFIRMED_EVENT, {"node": primary})
+            events.emit(PrimaryConfirmed(primary))
             return
         await asyncio.sleep(RETRY_S)
 

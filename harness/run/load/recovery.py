@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any
 
+from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.full_disk import DISK_FULL
@@ -53,7 +53,7 @@ class Recovery:
             limit_s += 2 * application.recovery.limit_s
         self.healer = HealWorker(plane, self.wait, limit_s, is_closing=plan.failure != DISK_FULL)  # that row ends with a restart
 
-    async def wait(self) -> list[dict[str, Any]]:
+    async def wait(self) -> list[NotRecovered]:
         """Wait for each in turn, and return the nodes that do not serve again."""
         unrecovered = await self._wait_for_nodes()
         if self._phases.is_loading and self._application is not None:
@@ -74,7 +74,7 @@ class Recovery:
         had_faults = self._system.active_faults.last_injection_ns is not None
         return self._system.may_probe and had_faults and not self._client_recovery.has_given_up
 
-    async def _wait_for_nodes(self) -> list[dict[str, Any]]:
+    async def _wait_for_nodes(self) -> list[NotRecovered]:
         """The clients must not keep the last connections of an attached system from the readiness check."""
         is_formed_again = self._target.reforms and not self._plan.attach  # that may repair a node
         has_moves = await self._moved.has_moves()  # a node that repeats an error may only be waiting for a cached address to expire

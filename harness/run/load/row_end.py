@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from typing import Any
 
 from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
+from splitbrain.harness.core.events.primaries import PrimariesRemain
+from splitbrain.harness.core.events.replicas import ConvergenceResult, ReplicasCompared, ReplicasRemainApart
+from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.retries import compute_retry_wait_s
-from splitbrain.harness.core.row_events import PRIMARIES_REMAIN_EVENT, REPLICAS_REMAIN_EVENT
 from splitbrain.harness.run.load.system_state import SystemState
 from splitbrain.harness.run.workers.interpreter import SECOND
 from splitbrain.harness.store.events import EventLog
@@ -64,17 +65,17 @@ class RowEnd:
         # A claim outlasts a few polls without an answer. Only a node that answers now is a primary.
         contenders = polls.list_contenders(await primaries.ask())
         if contenders:
-            self._events.emit(PRIMARIES_REMAIN_EVENT, {"nodes": contenders, "waited_s": round(self._measure_s(healed_ns), 1)})
+            self._events.emit(PrimariesRemain(nodes=contenders, waited_s=round(self._measure_s(healed_ns), 1)))
         return not contenders
 
     async def _await_equal_replicas(self, healed_ns: int, unrecovered: frozenset[str]) -> None:
         target, cluster, access = self._system.running
-        earlier = next((event for event in self._events.seen if event["event"] == "convergence"), None)
+        earlier = self._events.log.first(ReplicasCompared)
         if not target.replicas_catch_up or target.identical_replicas:  # the second promise has been waited for already
             return
-        if earlier is None or not earlier["still"] or not self._plan.final_wait:
+        if earlier is None or not earlier.result.still or not self._plan.final_wait:
             return
-        prompt = list_prompt_nodes(earlier["held"], (self._find_phase("healthy") or 0) / SECOND)
+        prompt = list_prompt_nodes(earlier.result.held, (self._find_phase("healthy") or 0) / SECOND)
         # A primary is not delayed on purpose, but may have failed before any comparison saw its data.
         primaries = {claim.term.node for claim in Polls(self._events.log).claims}
         followers = (prompt | primaries) - unrecovered
@@ -84,16 +85,16 @@ class RowEnd:
         limit_s = max(RECONNECT_S, compute_retry_wait_s(target.retry_s), self._plan.final_wait)
         if (comparison := await self._find_lasting_difference(monitor, healed_ns, limit_s)) is not None:
             # On a system with other data, a replica may work through a backlog for long before it gets to the run's writes.
-            self._events.emit(REPLICAS_REMAIN_EVENT, {**comparison, "may_be_busy": self._plan.is_borrowed})
+            self._events.emit(ReplicasRemainApart(comparison, may_be_busy=self._plan.is_borrowed))
 
-    async def _find_lasting_difference(self, monitor: ConvergenceMonitor, healed_ns: int, limit_s: float) -> Mapping[str, Any] | None:
+    async def _find_lasting_difference(self, monitor: ConvergenceMonitor, healed_ns: int, limit_s: float) -> ConvergenceResult | None:
         """Return the comparison that shows one. Return None once the replicas are equal, or if they keep making progress."""
         began_ns = self._events.now()
         comparison = await monitor.conclude()
-        if comparison["still"]:
+        if comparison.still:
             self._say("replicas differ, so the run waits for as long as they may need to reconnect")
-        while comparison["still"] and not self._interrupted.is_set():
-            if comparison["unchanged_s"] >= STUCK_S and self._measure_s(healed_ns) >= limit_s:
+        while comparison.still and not self._interrupted.is_set():
+            if comparison.unchanged_s >= STUCK_S and self._measure_s(healed_ns) >= limit_s:
                 return comparison
             if self._measure_s(began_ns) >= limit_s + STUCK_S:
                 return None
@@ -103,7 +104,7 @@ class RowEnd:
 
     def _find_phase(self, name: str) -> int | None:
         """Return when a phase began."""
-        return next((event["time"] for event in self._events.seen if event["event"] == "phase" and event["phase"] == name), None)
+        return next((event.time for event in self._events.log.select(PhaseBegan) if event.phase == name), None)
 
     def _measure_s(self, since_ns: int) -> float:
         return (self._events.now() - since_ns) / SECOND

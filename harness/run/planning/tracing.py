@@ -10,12 +10,13 @@ from typing import Any
 from splitbrain.harness.check.rules.tracing_harm import find_refused_sudo
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.faults import Places, TracedStartFailed
 from splitbrain.harness.core.protocols.cluster import Cluster
-from splitbrain.harness.core.protocols.points import MIN_PLACES_LIMIT_S, PLACES, TRACED_START_FAILED
+from splitbrain.harness.core.protocols.points import MIN_PLACES_LIMIT_S, PLACES
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.protocols.target import Target, get_limitations
 from splitbrain.harness.run.planning.reach import COPY_STEP
-from splitbrain.harness.store.events import EventLog, read_events
+from splitbrain.harness.store.events import EventLog, load_events
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import has_database
 
@@ -66,8 +67,8 @@ def check_traced_start(logs: Path, events: Events) -> None:
 
 def read_start_failure(folder: Path) -> str:
     """Return why the run in this folder has to be made again without tracing, or ""."""
-    events = read_events(folder / "events.jsonl")
-    return next((str(event["says"]) for event in events if event["event"] == TRACED_START_FAILED), "")
+    failure = load_events(folder / "events.jsonl").first(TracedStartFailed)
+    return failure.says if failure else ""
 
 
 @asynccontextmanager
@@ -79,4 +80,4 @@ async def count_places(driver: Any, events: EventLog) -> AsyncIterator[None]:
     await driver.triggers.list_places()  # those of the first start and of the set-up will not come again
     yield
     seen, tries = await driver.triggers.list_places(), driver.triggers.tries.on_held_node
-    events.emit(PLACES, {"seen": seen, "tried": {place: tries[place] for place in seen if place in tries}})
+    events.emit(Places(seen, tried={place: tries[place] for place in seen if place in tries}))

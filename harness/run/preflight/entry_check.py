@@ -14,7 +14,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from splitbrain.harness.clusters.attached.run_data import data_prefix
 from splitbrain.harness.core.error_words import explain_error, name_error
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
-from splitbrain.harness.core.protocols.cluster import Emit, Say
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.load import Via
+from splitbrain.harness.core.events.run import Warned
+from splitbrain.harness.core.events.subject import Promised
+from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.entry_point import AdaptsToEntryPoint, EntryPoint
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.target import Access, Target
@@ -51,14 +55,14 @@ async def open_entry_routes(setup: Setup, running: Running, serving: Sequence[st
     # The check has made connections along the whole way, which show the other proxies on it.
     entry = cluster.entry_point = entry._replace(proxies={**entry.proxies, **await cluster.trace_proxies()})
     routes = EntryRoutes(running, serving, entry)
-    emit("via", {"nodes": list(entry.nodes), "port": entry.port, "name": entry.name, "proxies": list(entry.proxies)})
+    emit(Via(list(entry.nodes), entry.port, entry.name, list(entry.proxies)))
     say(_describe_route(entry))
     if isinstance(target, AdaptsToEntryPoint):
         changes = {await target.adapt_to_entry_point(_allow_time(routes.make_access(node))) for node in entry.nodes}
         for change in sorted(filter(None, changes)):
-            emit("warning", {"says": f"{entry.label} {change}"})
+            emit(Warned(f"{entry.label} {change}"))
             setup = setup.revise(promised=get_promised_model(target, setup.workload, setup.options))
-            emit("promised", {"model": setup.plan.promised})
+            emit(Promised(setup.plan.promised))
     return routes, setup
 
 

@@ -10,6 +10,7 @@ import msgspec
 from splitbrain.harness.clusters.admission import confirm_dangerous_faults, print_notices
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.fault_gate import Clearance, format_warnings
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.store.events import EventLog
@@ -56,7 +57,7 @@ def announce_decisions(driver: Any, events: EventLog) -> None:
     """Name the faults that the schedule's driver leaves out, and record a warning for each dangerous one."""
     _print_left_out(driver.left_out | driver.passed_over)
     for warning in format_warnings(driver.dangerous):
-        events.emit("warning", {"says": warning})
+        events.emit(Warned(warning))
     if shortage := driver.describe_time_shortage():
         print_notices([f"note: {shortage}"])
     for line in driver.lines:

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Awaitable, Callable, Sequence
+from typing import NamedTuple
 
 import msgspec
 
 from splitbrain.harness.core.error_words import explain_error
-from splitbrain.harness.core.fixes import RISKS_EVENT, FoundRisk, RecordedRisks, Risk
-from splitbrain.harness.core.protocols.failover_managers import UNMANAGED_EVENT
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.primaries import NoFailoverManager
+from splitbrain.harness.core.events.run import Untested
+from splitbrain.harness.core.events.subject import RisksRead
+from splitbrain.harness.core.fixes import FoundRisk, RecordedRisks, Risk
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
@@ -28,7 +31,7 @@ class _Answer(NamedTuple):
     error: str = ""
 
 
-async def record_risks(setup: Setup, access: Access, emit: Callable[[str, Mapping[str, Any]], Any]) -> None:
+async def record_risks(setup: Setup, access: Access, emit: Emit) -> None:
     """Emit the risky settings of all nodes that serve clients, if there is anything to say."""
     target = setup.target
     nodes = [node for node in access.site.nodes if target.serves(node)]
@@ -41,11 +44,11 @@ async def record_risks(setup: Setup, access: Access, emit: Callable[[str, Mappin
         recorded.found = [_qualify_client_risk(each) if each.client else each for each in recorded.found]
     recorded.standing = await read_standing_risks(target, access)
     if setup.plan.failure and setup.describe_layout().has_replicas and not recorded.fails_over:
-        emit(UNMANAGED_EVENT, {"usual_manager": setup.plan.admission.coordination.usual_manager})
+        emit(NoFailoverManager(setup.plan.admission.coordination.usual_manager))
     for caveat in target.report_settings().caveats:
-        emit("untested", {"says": caveat})
+        emit(Untested(says=caveat))
     if recorded.found or recorded.unread or recorded.standing:
-        emit(RISKS_EVENT, msgspec.to_builtins(recorded))
+        emit(RisksRead(recorded))
 
 
 def _qualify_client_risk(found: FoundRisk) -> FoundRisk:

@@ -38,9 +38,9 @@ def find_original(plan: Plan) -> Original:
     with contextlib.closing(Engine()) as engine, engine.translate_errors("inspecting the containers"):
         names = [node.label for node in select_containers(engine, plan.attach).nodes]
         origin = describe_origin(engine.api.inspect_container(names[0])["Config"].get("Labels") or {})
-    if not (files := origin["files"]):
+    if not (files := origin.files):
         return Original(names, ["--compose", "FILE"])
-    copy = Plan("", compose_files=files, named_path=files[0], env_file=origin["env_files"], project_directory=origin["project_directory"])
+    copy = Plan("", compose_files=files, named_path=files[0], env_file=origin.env_files, project_directory=origin.project_directory)
     options = copy.compose_options | {"--service": ",".join(plan.service)}
     return Original(names, [word for option in options.items() if option[1] for word in option])
 

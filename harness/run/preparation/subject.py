@@ -2,34 +2,39 @@
 
 from __future__ import annotations
 
-import msgspec
-
 from splitbrain.harness.core.aliases import format_name_list
+from splitbrain.harness.core.events.run import Warned
+from splitbrain.harness.core.events.subject import Gaps, Subject
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.survey import SystemReport
 from splitbrain.harness.run.preparation.untested import list_gaps_of_run
 from splitbrain.harness.store.events import EventLog
-from splitbrain.harness.store.untested import GAPS_EVENT
 
 
 def record_subject(decision: Decision, application: str, events: EventLog) -> None:
     """Emit the event `subject`, and what the run leaves out. `application` is the one that gets the load, or ""."""
     system = decision.system
     if gaps := list_gaps_of_run(decision.request, decision.facts, system):
-        events.emit(GAPS_EVENT, {"services": msgspec.to_builtins(gaps)})
+        events.emit(Gaps(gaps))
     if system is None:
         return
     name = name_system(system)
     with_data = sorted({row.service for row in system.nodes if not row.stores_nothing and (row.serves or row.data_folders)})
     says = f"{application} on {name}" if application else name
     named_by_host = sorted({row.service for row in system.nodes if row.names_data_by_host})
-    storage: dict[str, object] = {"with_data": with_data, "data_folders": _list_data_folders(system), "named_by_host": named_by_host}
-    storage["host_named_folders"] = {row.service: row.host_named_folder for row in system.nodes if row.host_named_folder}
-    storage["shared_data"] = msgspec.to_builtins(system.shared_data)
-    events.emit("subject", {"says": says, **storage, "cache": system.cache})
+    subject = Subject(
+        says=says,
+        with_data=with_data,
+        data_folders=_list_data_folders(system),
+        named_by_host=named_by_host,
+        host_named_folders={row.service: row.host_named_folder for row in system.nodes if row.host_named_folder},
+        shared_data=system.shared_data,
+        cache=system.cache,
+    )
+    events.emit(subject)
     if system.absent_members and not decision.facts.absent_members:  # a gap says more
-        events.emit("warning", {"says": describe_absent_members(system)})
+        events.emit(Warned(describe_absent_members(system)))
 
 
 def _list_data_folders(system: SystemReport) -> dict[str, list[str]]:

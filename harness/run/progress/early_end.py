@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-import msgspec
-
+from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.run import Proved
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.run.progress.early_check import RARELY, wait_for_violation
 from splitbrain.harness.run.progress.episode_round import shows_lost_write
@@ -35,7 +34,7 @@ class EarlyEnd:
     async def announce_crashes(self) -> None:
         """Print each new kind of crash with its reason, until cancelled."""
         while True:
-            await asyncio.sleep(max(CRASH_POLL_S, len(self.events.seen) / EVENTS_PER_POLL_S))
+            await asyncio.sleep(max(CRASH_POLL_S, len(self.events.log) / EVENTS_PER_POLL_S))
             try:
                 headlines = await asyncio.to_thread(self._crashes.poll, self.events.log.copy())
             except Exception:  # the verdict does not depend on it
@@ -48,7 +47,7 @@ class EarlyEnd:
     async def stop_on_violation(self, stop_load: asyncio.Event) -> None:
         """End the load at the first confirmed violation."""
         violation = await wait_for_violation(self.folder, self._is_suspected)
-        self.events.emit("proved", msgspec.to_builtins(violation))
+        self.events.emit(Proved(violation))
         self.view.say(f"{violation.type} confirmed at {violation.at_s:.1f} s: healing, final reads, then the verdict")
         stop_load.set()
 
@@ -57,12 +56,12 @@ class EarlyEnd:
         await asyncio.sleep(healthy_s)
         violation = await wait_for_violation(self.folder, self._is_suspected, RARELY)
         if not player.is_finished:
-            self.events.emit("proved", msgspec.to_builtins(violation))
+            self.events.emit(Proved(violation))
             self.view.say(f"{violation.type} confirmed at {violation.at_s:.1f} s, so this episode is the last")
             player.end_after_episode()
 
-    def end_round_on_loss(self, player: Any, event: Mapping[str, Any]) -> None:
+    def end_round_on_loss(self, player: Any, event: Event) -> None:
         """Go on to the final reads once writes have disappeared. For some loads, nothing else can confirm that."""
         if shows_lost_write(event) and not player.is_finished and not player.is_last_episode:
             self.view.say("acknowledged writes are missing from every node, so this episode is the last")
-            player.end_after_episode(f"acknowledged writes seemed to be missing from every node at {event['time'] / 1e9:.1f} s")
+            player.end_after_episode(f"acknowledged writes seemed to be missing from every node at {event.time / 1e9:.1f} s")

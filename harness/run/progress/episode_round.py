@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Any
+from collections.abc import Callable
 
 from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.faults import EpisodeBegan
+from splitbrain.harness.core.events.load import WritesSampled
 from splitbrain.harness.core.generators.core import Answer, Context, Generator
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.write_samples import SAMPLE_EVENT
 
 POLL_S = 0.1
 MIN_S_IN_MINUTES = 90
@@ -38,15 +39,15 @@ def sleep_until(is_over: Callable[[], bool]) -> Generator:
     return EndWhen(is_over, gen.cycle(gen.sleep(POLL_S)))
 
 
-def shows_lost_write(event: Mapping[str, Any]) -> bool:
+def shows_lost_write(event: Event) -> bool:
     """Return whether an event is a sample in which every node lacked a write, but had a later one. Lag would not explain that."""
-    if event["event"] != SAMPLE_EVENT or not event["is_complete"]:
+    if not isinstance(event, WritesSampled) or not event.sample.is_complete:
         return False
-    return any(missing < present for missing in event["missing"] for present in event["present"])
+    return any(missing < present for missing in event.sample.missing for present in event.sample.present)
 
 
-def describe_round(event: Mapping[str, Any]) -> str:
+def describe_round(event: EpisodeBegan) -> str:
     """Describe the progress in the event with which an episode begins."""
-    left_s = event["left_s"]
+    left_s = event.left_s or 0
     left = f"{left_s / 60:.0f} min" if left_s >= MIN_S_IN_MINUTES else f"{left_s:.0f} s"
-    return f"episode {event['number']} of {event['total']}: {event['name']}; about {left} left"
+    return f"episode {event.number} of {event.total}: {event.name}; about {left} left"

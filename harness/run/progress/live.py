@@ -15,10 +15,13 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.check.timeline.intervals import describe_value, to_noun
-from splitbrain.harness.core.events.node_names import read_node_labels
+from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.cluster import AddressChanged, KubernetesReacted, NodeChanged, Nodes
+from splitbrain.harness.core.events.exits import DataDiscarded, NodeExit, UnexpectedExit
+from splitbrain.harness.core.events.faults import AgentLost, EpisodeBegan, FaultInterrupted, FaultsRequested
+from splitbrain.harness.core.events.recovery import Awaiting, NotRecovered
+from splitbrain.harness.core.events.run import PhaseBegan, SweepProgress
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT
-from splitbrain.harness.core.sweep import PROGRESS
 from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 from splitbrain.harness.core.util.node_labels import label_nodes, name_services
 from splitbrain.harness.run.progress.episode_round import describe_round
@@ -43,16 +46,6 @@ PHASE_WORDS = {  # the names in events.jsonl -> what the user is told
     "down": "cleaning up",
     "end": "checking the history",
 }
-ANNOUNCED_EVENTS = (
-    "address-changed",
-    "exit-by-others",
-    "exit-apart",
-    "job-finished",
-    "data-discarded",
-    "fault-interrupted",
-    "awaiting",
-    "node-changed",
-)
 
 
 def is_terminal() -> bool:
@@ -60,11 +53,9 @@ def is_terminal() -> bool:
     return sys.stdout.isatty() and sys.stderr.isatty()
 
 
-def describe_progress(event: Mapping[str, Any]) -> str:
+def describe_progress(event: SweepProgress) -> str:
     """Describe how far a scenario run or a crash sweep is."""
-    return (
-        f"{event.get('done')} of {event['total']} faults tried; now {event.get('says')}" if event.get("total") else str(event.get("says"))
-    )
+    return f"{event.done} of {event.total} faults tried; now {event.says}" if event.total else event.says
 
 
 class LiveView:
@@ -84,8 +75,8 @@ class LiveView:
         self.notes: deque[str] = deque(maxlen=4)
         self.injected: Counter[str] = Counter()
         self.last_ok: dict[str, int] = {}  # node -> when an operation on it succeeded last
-        self.progress: Mapping[str, Any] | None = None  # the latest such event, if the run tries faults point by point
-        self.episode: Mapping[str, Any] | None = None  # the latest such event, if the run is measured in episodes
+        self.progress: SweepProgress | None = None  # the latest such event, if the run tries faults point by point
+        self.episode: EpisodeBegan | None = None  # the latest such event, if the run is measured in episodes
         self._has_faults = bool(plan.nemesis or plan.schedule or plan.crash)
         self._live: Any = None
         self.names: Mapping[str, str] = {}  # node -> what the user calls it
@@ -133,34 +124,36 @@ class LiveView:
         else:
             self.notes.append(f"{op.f} was not injected: {op.error}")
 
-    def on_event(self, event: Mapping[str, Any]) -> None:
+    def on_event(self, event: Event) -> None:
         """Update the view with an event of the run."""
-        self.now = event["time"]
-        kind = event["event"]
-        if kind == "nodes":
-            self.names = read_node_labels([event]) | (
-                name_services(event.get("labels", {}), event.get("roles", {})) if self.plan.cluster == "docker" else {}
-            )
-        elif kind == "faults":  # the schedule of a replay may be empty
-            self._has_faults = bool(event["faults"])
-        elif kind == PROGRESS:
-            self.progress = event
-        elif kind == EPISODE_EVENT and "total" in event:
-            self.episode = event
-            if self.text_only:
-                self.say(f"{event['time'] / 1e9:7.1f} s  {describe_round(event)}")
-        elif kind == "phase":
-            self.episode = None
-            self.phase, self.phase_since = event["phase"], event["time"]
-            if self.text_only and not self.silent:
-                print(f"{event['time'] / 1e9:7.1f} s  {self._describe_phase()}: {event.get('says', '')}".rstrip(": "), flush=True)
-        elif kind == "not-recovered":
-            self.say(f"{event['time'] / 1e9:7.1f} s  {event['node']} did not recover: {event['says']}")
-        elif kind in ("unexpected-exit", "agent-lost"):
-            node, says = event.get("node", ""), event.get("says", "")
-            self.notes.append(f"{event['time'] / 1e9:.1f} s {kind}: {says if says.startswith(node) else f'{node} {says}'}")
-        elif kind in ANNOUNCED_EVENTS or (kind == "kubernetes" and event["reason"] in ("BackOff", "Deleted", "Replaced")):
-            self.say(event["says"])
+        self.now = event.time
+        seconds = event.time / 1e9
+        match event:
+            case Nodes():
+                self.names = event.labels | (name_services(event.labels, event.roles) if self.plan.cluster == "docker" else {})
+            case FaultsRequested():  # the schedule of a replay may be empty
+                self._has_faults = bool(event.faults)
+            case SweepProgress():
+                self.progress = event
+            case EpisodeBegan() if event.total is not None:
+                self.episode = event
+                if self.text_only:
+                    self.say(f"{seconds:7.1f} s  {describe_round(event)}")
+            case PhaseBegan():
+                self.episode = None
+                self.phase, self.phase_since = event.phase, event.time
+                if self.text_only and not self.silent:
+                    print(f"{seconds:7.1f} s  {self._describe_phase()}", flush=True)
+            case NotRecovered():
+                self.say(f"{seconds:7.1f} s  {event.node} did not recover: {event.says}")
+            case UnexpectedExit(node=node, says=says):
+                self.notes.append(f"{seconds:.1f} s {event.tag}: {says if says.startswith(node) else f'{node} {says}'}")
+            case AgentLost():
+                self.notes.append(f"{seconds:.1f} s {event.tag}: {event.says}")
+            case NodeExit() | AddressChanged() | DataDiscarded() | FaultInterrupted() | Awaiting() | NodeChanged():
+                self.say(event.says)
+            case KubernetesReacted(reason="BackOff" | "Deleted" | "Replaced"):
+                self.say(event.says)
 
     def _describe_phase(self) -> str:
         if self.episode is not None:
@@ -261,9 +254,9 @@ class LiveView:
 
         done, total = (self.now - self.phase_since) / 1e9, {"healthy": self.plan.healthy, "fault": self.plan.time_limit}.get(self.phase)
         if self.episode is not None:
-            total = (self.episode["time"] - self.phase_since) / 1e9 + self.episode["left_s"]
+            total = (self.episode.time - self.phase_since) / 1e9 + (self.episode.left_s or 0)
         if self.progress is not None:
-            done, total = self.progress["done"], self.progress["total"]
+            done, total = self.progress.done, self.progress.total
         return [Padding(ProgressBar(total, min(total, done), width=60), 0)] if total else []  # a bar alone does not end its line
 
     def _render_nodes(self) -> list[Any]:

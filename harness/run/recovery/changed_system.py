@@ -12,13 +12,14 @@ from typing import Any, NamedTuple, cast
 from splitbrain.harness.clusters.detection import adopt_instance_options, detect_instances
 from splitbrain.harness.clusters.logins import CHECK_TIMEOUT_S, RETRY_INTERVAL_S, await_logins
 from splitbrain.harness.core.errors import AccessError, Definite, Indefinite, SplitbrainError
-from splitbrain.harness.core.events.projects import AppliedChange
+from splitbrain.harness.core.events.base import EventSink
+from splitbrain.harness.core.events.projects import AppliedChange, ChangeDoubt, LoginRemoved
+from splitbrain.harness.core.events.run import Untested
 from splitbrain.harness.core.node_roles import list_serving_nodes, make_target_site
-from splitbrain.harness.core.protocols.applying import CHANGE_DOUBT, LOGIN_REMOVED
 from splitbrain.harness.core.protocols.containers import Instance, OfferedLogin
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.readiness import EventSink, start_ready_timeout
+from splitbrain.harness.core.readiness import start_ready_timeout
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.run.recovery.second_set_up import SecondSetUp
 from splitbrain.harness.store.plan import Plan
@@ -63,7 +64,7 @@ class ChangedSystem:
             await self._set_up.restore(f"applying {change.file}", is_total)
         for node in self._guarded:
             if node in replaced and await self._await_answer(node, self._remove_secrets()):
-                self._events.emit(LOGIN_REMOVED, {"node": node})
+                self._events.emit(LoginRemoved(node))
 
     def _list_servers(self) -> list[str]:
         return list_serving_nodes(self._system.target, self._system.cluster)
@@ -82,7 +83,7 @@ class ChangedSystem:
         for node in replaced:
             old, new = before.instances.get(node), now.instances.get(node)
             if old and new and old.ports != new.ports and await self._system.serves(node, MAX_START_S):  # it returns why not
-                self._events.emit(CHANGE_DOUBT, {"says": "it gives a server another port, to which the run's clients cannot follow"})
+                self._events.emit(ChangeDoubt("it gives a server another port, to which the run's clients cannot follow"))
                 return
         if not now.instances or _list_logins(now) == _list_logins(before):
             return
@@ -98,7 +99,7 @@ class ChangedSystem:
         if await self._await_answer(replaced[0], changed) is not False:
             cast(dict[str, Any], own).update(changed)  # in place, since the watchers and routes hold these options too
         elif await self._try_login(replaced[0], own):
-            self._events.emit("untested", {"says": OLD_LOGIN_REMAINS})
+            self._events.emit(Untested(says=OLD_LOGIN_REMAINS))
 
     async def _await_answer(self, node: str, options: Mapping[str, Any]) -> bool | None:
         deadline = Deadline(min(MAX_START_S, start_ready_timeout(self._system.target).limit_s))

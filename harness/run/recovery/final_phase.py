@@ -7,15 +7,22 @@ import logging
 import math
 from collections.abc import Sequence
 
-import msgspec
-
-from splitbrain.harness.check.final_reads.final_wait import FINAL_CUT_EVENT, IN_SYNC, SUGGESTED_WAIT_S
+from splitbrain.harness.check.final_reads.final_wait import IN_SYNC, SUGGESTED_WAIT_S
 from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
 from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
 from splitbrain.harness.core import generators as gen
-from splitbrain.harness.core.doubled_writes import DOUBLES_COUNTED_EVENT, MayDoubleWrites
+from splitbrain.harness.core.doubled_writes import MayDoubleWrites
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.events.recovery import FinalWaitResult
+from splitbrain.harness.core.events.recovery import (
+    DoublesCounted,
+    FinalReadsCut,
+    FinalWaitEnded,
+    FinalWaitResult,
+    LateWritesAwaited,
+    WritesInDoubt,
+)
+from splitbrain.harness.core.events.replicas import IdenticalReplicasPromised, ReplicasCompared
+from splitbrain.harness.core.events.run import HookFailed, Untested
 from splitbrain.harness.core.node_roles import list_controllers, list_data_nodes, list_serving_nodes
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.expected_writes import ExpectsWrites
@@ -25,7 +32,7 @@ from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.core.write_doubts import ARRIVING, DOUBT_EVENT, INCOMPLETE, LATE_WAIT_EVENT, WriteDoubt
+from splitbrain.harness.core.write_doubts import ARRIVING, INCOMPLETE, WriteDoubt
 from splitbrain.harness.run.recovery.final_outages import FinalOutages
 from splitbrain.harness.run.recovery.final_wait import (
     MAX_PAUSE_S,
@@ -83,7 +90,7 @@ class FinalPhase:
         """Begin comparing the replicas in the background, if the target can dump them."""
         target, cluster, access = self._running
         if target.identical_replicas:
-            self._events.emit("identical-replicas", {})
+            self._events.emit(IdenticalReplicasPromised())
         if can_dump_replicas(target) and not self._plan.urls:  # a dump may scan all keys, which a production system must be spared
             data_nodes = [access(name) for name in list_data_nodes(cluster)]
             self._convergence = ConvergenceMonitor(target, data_nodes, self._workload.context.prefix, self._events.now)
@@ -97,7 +104,7 @@ class FinalPhase:
         """Say which nodes are not compared only because they serve no clients. They might be storage nodes behind a proxy."""
         if assumed := [node.name for node in left_out if self._running.target.holds_data(node) is None]:
             says = f"nodes without clients ({', '.join(assumed)}) were not compared as replicas: `holds_data` can say if they have data"
-            self._events.emit("untested", {"says": says})
+            self._events.emit(Untested(says=says))
 
     def follow_nodes(self) -> None:
         """Compare and read the nodes that the cluster has now."""
@@ -114,9 +121,9 @@ class FinalPhase:
 
     def record_interruption(self) -> None:
         """Record that the final reads were skipped or cut short, so that no verdict rests on them."""
-        self._events.emit(FINAL_CUT_EVENT, {})
+        self._events.emit(FinalReadsCut())
         if self._outages is not None or self._late_writes.count_undelivered():
-            self._events.emit(DOUBT_EVENT, msgspec.to_builtins(WriteDoubt(INCOMPLETE, "the run was interrupted")))
+            self._events.emit(WritesInDoubt(WriteDoubt(INCOMPLETE, "the run was interrupted")))
 
     def observe(self, op: Op) -> None:
         """Take note of a recorded op."""
@@ -144,7 +151,7 @@ class FinalPhase:
             self._add_wait(await wait_until_replicas_equal(self._convergence, self._get_time_left_s(), self._is_patient, self._say))
         self.close()
         try:
-            self._events.emit("convergence", await self._convergence.conclude())
+            self._events.emit(ReplicasCompared(await self._convergence.conclude()))
         except Exception:  # the target's code may fail, which must not end the run
             log.exception("the replicas could not be compared")
 
@@ -170,7 +177,7 @@ class FinalPhase:
             self.extended_timeout_s = scale_limit(LARGE_READ_TIMEOUT_S)
             interpreter.extend_timeout(self.extended_timeout_s)
         if late_writes is not None:  # if the run is killed from here on, what its reads lack is not lost
-            self._events.emit(LATE_WAIT_EVENT, {"is_over": False})
+            self._events.emit(LateWritesAwaited(is_over=False))
         await self._prepare_reads()
         outages = await self._read_all(interpreter, final)
         if late_writes is not None and late_writes.is_expecting and outages.has_answers:
@@ -180,9 +187,9 @@ class FinalPhase:
         if self._answers is not None:
             await self._repeat_reads(interpreter, self._answers)
         if late_writes is not None:
-            self._events.emit(LATE_WAIT_EVENT, {"is_over": True})
+            self._events.emit(LateWritesAwaited(is_over=True))
         if self._wait is not None:
-            self._events.emit("final-reads", msgspec.to_builtins(self._wait))
+            self._events.emit(FinalWaitEnded(self._wait))
 
     async def read_again(self, interpreter: Interpreter) -> None:
         """Do all final reads once more, without waiting for anything."""
@@ -232,7 +239,7 @@ class FinalPhase:
         wait = await repeat_final_reads(answers, run_reads, self._workload.context.concurrency, left_s, self._is_patient)
         self._add_wait(wait)
         if (doubt := self._find_doubt(wait)) is not None:
-            self._events.emit(DOUBT_EVENT, msgspec.to_builtins(doubt))
+            self._events.emit(WritesInDoubt(doubt))
 
     def _find_doubt(self, wait: FinalWaitResult) -> WriteDoubt | None:
         """Return why the writes that are missing after this wait may not be lost."""
@@ -253,9 +260,9 @@ class FinalPhase:
         target = self._running.target
         reason = target.explain_unseen_doubles(self._workload.name) if isinstance(target, MayDoubleWrites) else None
         if reason:
-            self._events.emit("untested", {"says": f"doubled writes could not be counted: {reason}"})
+            self._events.emit(Untested(says=f"doubled writes could not be counted: {reason}"))
         elif reason is not None:
-            self._events.emit(DOUBLES_COUNTED_EVENT, {})
+            self._events.emit(DoublesCounted())
 
     async def _await_in_sync(self, unrecovered: frozenset[str], database: Running | None) -> None:
         target, cluster, access = database or self._running
@@ -267,7 +274,7 @@ class FinalPhase:
         try:
             self._wait = await wait_until_in_sync(target, alive, self._plan.final_wait, self._say)
         except UsageError as error:  # a bug in the target's in_sync: the other ways to wait remain
-            self._events.emit("hook-failed", {"says": f"{error.seen}; the final reads did not use it"})
+            self._events.emit(HookFailed(f"{error.seen}; the final reads did not use it"))
 
     def _is_patient(self) -> bool:
         """Return whether to wait on although nothing changes. A replica that reconnects on a timer shows no progress until then."""

@@ -10,12 +10,12 @@ import asyncio
 import contextlib
 
 from splitbrain.harness.core.errors import Definite, Indefinite, Unsupported
+from splitbrain.harness.core.events.base import EventSink
+from splitbrain.harness.core.events.recovery import Restarted, RestartRefused
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, UndoEvidence
-from splitbrain.harness.core.protocols.full_disk import RESTART_EVENT, RESTART_REFUSED_EVENT
 from splitbrain.harness.core.protocols.restarts import MAX_GRACE_S
-from splitbrain.harness.core.readiness import EventSink
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.run.recovery.heal_worker import Recover
@@ -50,13 +50,13 @@ class FullDiskRestart:
         try:
             await self._plane.stop(token, nodes, max(map(self._choose_grace_s, nodes)))
         except Unsupported as refusal:
-            self._events.emit(RESTART_REFUSED_EVENT, {"nodes": nodes, "says": str(refusal)})
+            self._events.emit(RestartRefused(nodes, str(refusal)))
             return frozenset()
-        self._events.emit(RESTART_EVENT, {"nodes": nodes, "of": self._fault.invoked})
+        self._events.emit(Restarted(nodes, of=self._fault.invoked))
         await self._plane.undo(token)
         unrecovered = await await_nodes()
         await self._plane.undo(BYSTANDERS_TOKEN)
-        return frozenset(entry["node"] for entry in unrecovered)
+        return frozenset(entry.node for entry in unrecovered)
 
     async def _save(self, node: str) -> None:
         save = self._running.target.full_disk_actions().save

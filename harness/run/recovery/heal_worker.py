@@ -11,6 +11,8 @@ from typing import Any
 
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import LostError, SplitbrainError
+from splitbrain.harness.core.events.codec import encode_event, get_fields
+from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.op import FAIL, OK, Op
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, HealEvidence
 from splitbrain.harness.core.util import clock
@@ -19,7 +21,7 @@ from splitbrain.harness.run.workers.interpreter import NEMESIS_TIMEOUT_S
 
 HEAL_ALL = {"f": "heal", "value": {"of": "all"}}
 AWAIT_RECOVERY = {"f": "heal", "value": {"of": "all", "awaits": "recovery"}}
-Recover = Callable[[], Awaitable[list[dict[str, Any]]]]  # waits for the nodes, and returns those that do not serve again
+Recover = Callable[[], Awaitable[list[NotRecovered]]]  # waits for the nodes, and returns those that do not serve again
 
 
 def is_recovery(op: Op) -> bool:
@@ -41,7 +43,7 @@ class HealWorker:
         self.lost: LostError | None = None
         self.unrecovered: frozenset[str] = frozenset()  # nodes that did not serve again
         self._evidence: HealEvidence | None = None
-        self._recovery: asyncio.Future[list[dict[str, Any]]] | None = None
+        self._recovery: asyncio.Future[list[NotRecovered]] | None = None
 
     def list_remaining_ops(self) -> list[Any]:
         """Return the ops that have not been carried out yet."""
@@ -63,8 +65,9 @@ class HealWorker:
         if is_recovery(op):
             # Stopping the load abandons this op. When it is invoked again, it joins the same wait.
             self._recovery = self._recovery or asyncio.ensure_future(self.recover())
-            value["not_recovered"] = await asyncio.shield(self._recovery)
-            self.unrecovered = frozenset(str(entry["node"]) for entry in value["not_recovered"])
+            unrecovered = await asyncio.shield(self._recovery)
+            value["not_recovered"] = [get_fields(encode_event(event)) for event in unrecovered]
+            self.unrecovered = frozenset(event.node for event in unrecovered)
             self.healed_s = clock.monotonic()
         why = "; ".join(evidence["left"]) or None
         return Op(-1, 0, op.process, OK if evidence["healed"] else FAIL, op.f, value, why)

@@ -11,13 +11,13 @@ import asyncio
 from collections.abc import Sequence
 from itertools import pairwise
 
-import msgspec
-
 from splitbrain.harness.clusters.detection import find_proxy_program
-from splitbrain.harness.core.events.cluster import Caller, RecordedMove
-from splitbrain.harness.core.protocols.addresses import MOVED_EVENT, AddressMover, Move
+from splitbrain.harness.core.events.base import EventSink
+from splitbrain.harness.core.events.cluster import Caller, NodeMoved, RecordedMove
+from splitbrain.harness.core.events.recovery import NotRecovered
+from splitbrain.harness.core.events.run import Untested
+from splitbrain.harness.core.protocols.addresses import AddressMover, Move
 from splitbrain.harness.core.protocols.cluster import Cluster, Say
-from splitbrain.harness.core.readiness import EventSink
 
 PROXY_LIMIT_S = 65.0  # by default, ProxySQL looks its servers up once a minute
 MIN_QUIET_S = 5.0  # longer than the usual interval of a proxy's checks
@@ -45,11 +45,11 @@ class MovedNodes:
             return
         for move in moves:
             callers = [self._describe_caller(node, proxies) for node in list_callers(move)]
-            self._events.emit(MOVED_EVENT, msgspec.to_builtins(RecordedMove(move.node, list(move.old), list(move.new), callers)))
+            self._events.emit(NodeMoved(RecordedMove(move.node, list(move.old), list(move.new), callers)))
             self._warn_of_services(move, callers)
         for proxy, move in _find_lost_servers(moves, proxies).items():
             says = f"it still looks for {move.node} at its old address"
-            self._events.emit("not-recovered", {"node": proxy, "waited_s": round(move.age_s, 1), "says": says, "stuck": True})
+            self._events.emit(NotRecovered(node=proxy, waited_s=round(move.age_s, 1), says=says, is_stuck=True))
 
     async def _follow_proxies(self, mover: AddressMover, proxies: set[str], limit_s: float) -> Sequence[Move]:
         """Return the moves as they are once the proxies have stopped calling, or their time is up."""
@@ -89,7 +89,7 @@ class MovedNodes:
         for caller in callers:
             if caller.kind == "service":
                 says = f"{caller.node} still connected to the old address of {move.node} at the end, so it may need a restart after a move"
-                self._events.emit("untested", {"says": says})
+                self._events.emit(Untested(says=says))
 
 
 def _find_lost_servers(moves: Sequence[Move], proxies: set[str]) -> dict[str, Move]:

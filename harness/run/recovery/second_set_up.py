@@ -10,14 +10,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any
 
 from splitbrain.harness.core.erasure import read_erasure
 from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.events.base import Event
+from splitbrain.harness.core.events.projects import SetUpAgain
+from splitbrain.harness.core.events.recovery import NotRecovered
+from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.recreation import SET_UP_AGAIN, RepeatsSetUp
+from splitbrain.harness.core.protocols.recreation import RepeatsSetUp
 from splitbrain.harness.core.readiness import RETRY_INTERVAL_S, retry_hook, start_ready_timeout
 from splitbrain.harness.core.util.deadlines import finish_all
 from splitbrain.harness.store.events import EventLog
@@ -44,7 +47,7 @@ class SecondSetUp:
 
     async def run(self) -> None:
         """Set the system up if it needs that, and wait for its start."""
-        erasure = read_erasure(self._events.seen)
+        erasure = read_erasure(self._events.log)
         if erasure is not None:
             await self._restore(erasure.is_total, erasure.has_hit_holders)
 
@@ -70,24 +73,24 @@ class SecondSetUp:
         with contextlib.suppress(SplitbrainError):
             await finish_all(self._system.serves(node, limit_s) for node in self._system.names)
 
-    def on_event(self, event: Mapping[str, Any]) -> None:
+    def on_event(self, event: Event) -> None:
         """Warn once if a node may stay broken for want of the set-up command."""
-        if event["event"] == "not-recovered" and self._was_withheld:
+        if isinstance(event, NotRecovered) and self._was_withheld:
             self._was_withheld = False
-            self._events.emit("warning", {"says": NOT_REPEATED.format(occasion=self._occasion)})
+            self._events.emit(Warned(NOT_REPEATED.format(occasion=self._occasion)))
 
     async def _try_set_up(self) -> None:
         try:
             if self._plan.set_up:
                 await self._repeat_command()
-                self._events.emit("warning", {"says": REPEATED.format(occasion=self._occasion)})
+                self._events.emit(Warned(REPEATED.format(occasion=self._occasion)))
             await self._repeat_hook(self._system)
             if self._loaded is not self._system:
                 await self._repeat_hook(self._loaded)
         except SplitbrainError as error:
             # The erased data is a finding whether or not it can be counted.
-            self._events.emit("warning", {"says": f"the empty system could not be set up again: {error.seen}"})
-        self._events.emit(SET_UP_AGAIN, {})
+            self._events.emit(Warned(f"the empty system could not be set up again: {error.seen}"))
+        self._events.emit(SetUpAgain())
 
     async def _repeat_hook(self, running: Running) -> None:
         hook = "set_up_again" if isinstance(running.target, RepeatsSetUp) else "set_up"

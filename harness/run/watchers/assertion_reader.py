@@ -15,6 +15,7 @@ from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
 from splitbrain.harness.core.error_words import explain_error
+from splitbrain.harness.core.events.run import Untested
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, SdkOutput
 from splitbrain.harness.core.util import clock
@@ -114,7 +115,7 @@ class AssertionReader:
             self._warn(f"the nodes' last assertions were not read, so a failed one may be missing: {self.problem}")
 
     def _warn(self, message: str) -> None:
-        self._events.emit("untested", {"says": message})
+        self._events.emit(Untested(says=message))
 
     def _take(self, outputs: Sequence[SdkOutput]) -> bool:
         """Parse the lines that these outputs complete. Return whether more is waiting."""

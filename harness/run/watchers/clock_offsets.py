@@ -17,7 +17,8 @@ from typing import Any
 
 from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core.error_words import name_error
-from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.cluster import ClockOffsets
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.util import clock
 
@@ -37,17 +38,17 @@ async def watch_clocks(plane: FaultPlane, nodes: Sequence[str], emit: Emit) -> N
                 pids = {node: place["pids"] for node, place in (await plane.places(nodes)).items()}
             sent_ns = clock.time_ns()
             answer = await plane.read("offsets", nodes=pids)
-            fields = compute_offsets(answer["nodes"], sent_ns, clock.time_ns())
+            offsets = compute_offsets(answer["nodes"], sent_ns, clock.time_ns())
         except Exception as error:  # lost host, restarting agent: these figures are only for the report
-            fields = {"nodes": {}, "unread": dict.fromkeys(nodes, str(error).partition("\n")[0] or name_error(error))}
+            offsets = ClockOffsets({}, unread=dict.fromkeys(nodes, str(error).partition("\n")[0] or name_error(error)))
         # Forget the pids of nodes that could not be read, so that the next turn looks them up again.
-        pids = {node: node_pids for node, node_pids in pids.items() if node in fields["nodes"]}
-        emit("offset", fields)
+        pids = {node: node_pids for node, node_pids in pids.items() if node in offsets.nodes}
+        emit(offsets)
         await asyncio.sleep(max(0.0, SAMPLE_INTERVAL_S - (clock.monotonic() - begun)))
 
 
-def compute_offsets(readings: Mapping[str, Any], sent_ns: int, received_ns: int) -> dict[str, Any]:
-    """Convert agents' clock readings into the fields of an `offset` event.
+def compute_offsets(readings: Mapping[str, Any], sent_ns: int, received_ns: int) -> ClockOffsets:
+    """Convert agents' clock readings into an event.
 
     Each node's reading has either `why` (the clock could not be read), or `low` and `high` (bounds of the node's offset from the agent's
     clock), `now` (the agent's clock) and `boot` (the boot id of the agent's machine). The other two arguments are our clock when the
@@ -56,13 +57,13 @@ def compute_offsets(readings: Mapping[str, Any], sent_ns: int, received_ns: int)
     our_boot_id = (
         BOOT_ID_FILE.read_text().strip() if BOOT_ID_FILE.exists() else ""
     )  # a controller without Linux does not share its clock with an agent
-    fields: dict[str, Any] = {"nodes": {}}
+    offsets = ClockOffsets({})
     for node, reading in readings.items():
         if "why" in reading:
-            fields.setdefault("unread", {})[node] = reading["why"]
+            offsets.unread[node] = reading["why"]
             continue
         # Bound the agent's offset from us. The same boot id means the same clock. Otherwise the agent read its clock at
         # some moment of the round trip.
         low, high = (0, 0) if reading["boot"] == our_boot_id else (reading["now"] - received_ns, reading["now"] - sent_ns)
-        fields["nodes"][node] = [round((reading["low"] + low) / 1e6, 3), round((reading["high"] + high) / 1e6, 3)]
-    return fields
+        offsets.nodes[node] = (round((reading["low"] + low) / 1e6, 3), round((reading["high"] + high) / 1e6, 3))
+    return offsets

@@ -16,16 +16,18 @@ import contextlib
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any
 
 from msgspec.structs import replace
 
 from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.events.base import Event, EventSink
+from splitbrain.harness.core.events.exits import MayExit, MayExitNoMore, UnexpectedExit
+from splitbrain.harness.core.events.recovery import NodeStuck, NotRecovered, Rejoined
 from splitbrain.harness.core.node_roles import list_data_nodes, make_target_site
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, EventSink, has_default_timeout, start_ready_timeout
-from splitbrain.harness.core.service import STUCK_EVENT, is_read_only_txn
+from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, has_default_timeout, start_ready_timeout
+from splitbrain.harness.core.service import is_read_only_txn
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.run.watchers.absent_node import AbsentNode, LogReader, RepeatedError, generalize_line
 from splitbrain.harness.run.watchers.active_faults import ActiveFault, ActiveFaults
@@ -87,20 +89,21 @@ class HealthWatcher:
         self._last_lifted, self._changed_at = fault.invoked, clock.monotonic()
         self._unprobed.update(self._list_nodes())
 
-    def on_event(self, event: Mapping[str, Any]) -> None:
+    def on_event(self, event: Event) -> None:
         """Note exits, the faults that excuse them, and nodes that were seen to serve."""
-        if event["event"] == "unexpected-exit" and event["node"] in self._list_nodes():
-            self._exited.add(event["node"])
-            if event["node"] in self._absent:
-                self._absent[event["node"]].exits += 1
-            self._unprobed.update(self._list_nodes())
-        elif event["event"] == "may-exit":
-            self._excused[f"{event['token']} for good" if event["for_good"] else event["token"]] = event["nodes"]
-        elif event["event"] == "may-exit-no-more":
-            self._excused.pop(event["token"], None)
-        elif event["event"] == "rejoined":
-            self._absent.pop(event["node"], None)
-            self._exited.discard(event["node"])
+        match event:
+            case UnexpectedExit(node=node) if node in self._list_nodes():
+                self._exited.add(node)
+                if node in self._absent:
+                    self._absent[node].exits += 1
+                self._unprobed.update(self._list_nodes())
+            case MayExit():
+                self._excused[f"{event.token} for good" if event.for_good else event.token] = event.nodes
+            case MayExitNoMore():
+                self._excused.pop(event.token, None)
+            case Rejoined():
+                self._absent.pop(event.node, None)
+                self._exited.discard(event.node)
 
     async def watch(self, on_broken: Callable[[str], None], on_dead: Callable[[str], None]) -> None:
         """Poll until cancelled. The callbacks get a sentence, once for each broken node and once for a dead cluster."""
@@ -206,7 +209,7 @@ class HealthWatcher:
             await asyncio.sleep(POLL_S / 10)
         return ""
 
-    async def await_recovery(self, recovery: Awaitable[list[dict[str, Any]]], may_give_up: bool) -> list[dict[str, Any]]:
+    async def await_recovery(self, recovery: Awaitable[list[NotRecovered]], may_give_up: bool) -> list[NotRecovered]:
         """Return the result of the run's wait for its nodes. End that wait if only broken nodes are left, and report them."""
         task = asyncio.ensure_future(recovery)
         try:
@@ -218,18 +221,18 @@ class HealthWatcher:
         finally:
             task.cancel()
         stuck = self._find_stuck(await self._find_looping_scripts(task.result()))
-        for node in (entry["node"] for entry in task.result() if entry["node"] in stuck):
+        for node in (entry.node for entry in task.result() if entry.node in stuck):
             self._record_stuck(node, stuck[node])
         return task.result()
 
-    async def _find_looping_scripts(self, unrecovered: Sequence[Mapping[str, Any]]) -> dict[str, RepeatedError]:
+    async def _find_looping_scripts(self, unrecovered: Sequence[NotRecovered]) -> dict[str, RepeatedError]:
         """Return the line of each node that has repeated it for most of the wait, and in whose container no server is running."""
         looping = {}
         for entry in unrecovered:
-            absent = self._absent.get(entry["node"])
+            absent = self._absent.get(entry.node)
             remark = absent.find_repeated_remark() if absent is not None else None
-            if remark is not None and clock.monotonic() - remark.since >= MIN_LOOPING_SHARE * entry["waited_s"]:
-                looping[entry["node"]] = remark
+            if remark is not None and clock.monotonic() - remark.since >= MIN_LOOPING_SHARE * entry.waited_s:
+                looping[entry.node] = remark
         serverless = await self._list_serverless_nodes() if looping else []
         return {node: remark for node, remark in looping.items() if node in serverless}
 
@@ -251,11 +254,10 @@ class HealthWatcher:
         return serverless
 
     def _record_stuck(self, node: str, error: RepeatedError) -> None:
-        fields = {"node": node, "line": error.line, "says": self._describe(node, error), "of": self._absent[node].after}
-        self._events.emit(STUCK_EVENT, fields)
+        self._events.emit(NodeStuck(node, error.line, self._describe(node, error), of=self._absent[node].after))
 
-    def _give_up(self, node: str, error: RepeatedError) -> dict[str, Any]:
+    def _give_up(self, node: str, error: RepeatedError) -> NotRecovered:
         self._record_stuck(node, error)
-        fields = {"node": node, "waited_s": round(self._measure_wait_s(node), 1), "says": self._describe(node, error)}
-        self._events.emit("not-recovered", fields)
-        return fields
+        event = NotRecovered(node, round(self._measure_wait_s(node), 1), self._describe(node, error))
+        self._events.emit(event)
+        return event

@@ -3,32 +3,29 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Sequence
 
-from splitbrain.harness.core.events.cluster import Change
+from splitbrain.harness.core.events.base import Event, EventSink
+from splitbrain.harness.core.events.cluster import CaughtUp, Change, NodeChanged, Nodes
 from splitbrain.harness.core.node_roles import list_serving_nodes
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.node_changes import CAUGHT_UP, NODE_CHANGED
 from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.harness.core.protocols.workload import Workload
-from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, EventSink
+from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S
 from splitbrain.harness.run.watchers.rejoin_watcher import PROBE_EVERY_S, probe_node
 
 
-def describe_nodes(running: Running) -> dict[str, Any]:
-    """Return the fields of the event `nodes`. They cover all nodes that the run has had; `gone` lists those that have left."""
+def describe_nodes(running: Running) -> Nodes:
+    """Return the event for all nodes that the run has had so far."""
     target, cluster, _ = running
     nodes = sorted([*cluster.nodes, *cluster.former_nodes], key=lambda node: node.index)
-    fields: dict[str, Any] = {
-        "nodes": [node.name for node in nodes],
-        "roles": {node.name: node.role for node in nodes},
-        "labels": _collect_labels(nodes),
-        "serving": [node.name for node in nodes if target.serves(node) and node.name not in cluster.apart],
-    }
-    if cluster.former_nodes:
-        fields["gone"] = [node.name for node in cluster.former_nodes]
-    return fields
+    return Nodes(
+        nodes=[node.name for node in nodes],
+        roles={node.name: node.role for node in nodes},
+        labels=_collect_labels(nodes),
+        serving=[node.name for node in nodes if target.serves(node) and node.name not in cluster.apart],
+        gone=[node.name for node in cluster.former_nodes],
+    )
 
 
 def _collect_labels(nodes: Sequence[Node]) -> dict[str, str]:
@@ -54,11 +51,11 @@ class NodeFollower:
         """Return the nodes that can take load."""
         return [node for node in self._list_serving() if node not in self._starting]
 
-    def on_event(self, event: Mapping[str, Any]) -> None:
+    def on_event(self, event: Event) -> None:
         """Follow a change of the nodes."""
-        if event["event"] != NODE_CHANGED or event["change"] not in (Change.ADDED, Change.REMOVED, Change.EMPTIED):
+        if not isinstance(event, NodeChanged) or event.change not in (Change.ADDED, Change.REMOVED, Change.EMPTIED):
             return
-        node, change = event["node"], event["change"]
+        node, change = event.node, event.change
         if node in self._watchers:
             self._watchers.pop(node).cancel()
         if node in self._list_serving():
@@ -66,7 +63,7 @@ class NodeFollower:
         if change == Change.ADDED:
             self._starting.add(node)
         if change != Change.EMPTIED:
-            self._events.emit("nodes", describe_nodes(self._running))
+            self._events.emit(describe_nodes(self._running))
             self._on_change()
 
     def close(self) -> None:
@@ -87,4 +84,4 @@ class NodeFollower:
             return
         while await self._running.find_missing_data(node, PROBE_TIMEOUT_S):
             await asyncio.sleep(PROBE_EVERY_S)
-        self._events.emit(CAUGHT_UP, {"node": node})
+        self._events.emit(CaughtUp(node))

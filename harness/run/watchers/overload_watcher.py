@@ -6,7 +6,8 @@ import asyncio
 from collections.abc import Sequence
 from statistics import fmean
 
-from splitbrain.harness.core.overload import CPU, MEMORY, OVERLOAD_EVENT, WINDOW_S
+from splitbrain.harness.core.events.run import Overloaded
+from splitbrain.harness.core.overload import CPU, MEMORY, WINDOW_S
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import NORMAL_LOAD
 from splitbrain.harness.core.util.machine_load import CpuLoad, CpuMeter
@@ -32,7 +33,7 @@ async def watch_overload(events: EventLog) -> None:
             if (load := meter.measure()) is not None:
                 loads.append(load)
         if lacks_memory or lacks_cpu(loads):
-            events.emit(OVERLOAD_EVENT, {"since": since_ns, "lacks": MEMORY if lacks_memory else CPU})
+            events.emit(Overloaded(since=since_ns, lacks=MEMORY if lacks_memory else CPU))
 
 
 def lacks_cpu(loads: Sequence[CpuLoad]) -> bool:

@@ -11,8 +11,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from splitbrain.harness.check.timeline.primary_polls import TERM_BEGAN, TERM_ENDED
-from splitbrain.harness.core.readiness import EventSink
+from splitbrain.harness.core.events.base import EventSink
+from splitbrain.harness.core.events.primaries import TermBegan, TermEnded
 from splitbrain.harness.run.watchers.active_faults import ActiveFaults
 
 MAX_MISSED_POLLS = 3  # a busy node may miss a poll or two without having lost its role
@@ -101,13 +101,13 @@ class PrimaryClaims:
         if is_explained or claim.missed_polls >= MAX_MISSED_POLLS:
             del self._claims[node]
             self._fell_silent.add(node)
-            self._events.emit(TERM_ENDED, {"node": node, "at": claim.missing_since, "last_seen": claim.last_seen})
+            self._events.emit(TermEnded(node, at=claim.missing_since, last_seen=claim.last_seen))
 
     def _begin_claim(self, node: str, sighting: Sighting) -> None:
         rivals = {name for name in self._find_rivals(node) if not self._claims[name].is_superseded}
         rank = 0 if self._active.last_injection_ns is None else sighting.asked
         claim = self._claims[node] = _Claim(rank, sighting.claimants[node])
-        self._events.emit(TERM_BEGAN, {"node": node, "at": claim.last_seen})
+        self._events.emit(TermBegan(node, at=claim.last_seen))
         if len(rivals) < self._usual_count:
             return
         # A restarted follower may well win an election, if a fault has hit the primary.

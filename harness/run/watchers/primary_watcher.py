@@ -6,10 +6,10 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 
-from splitbrain.harness.check.safeguards.dead_answers import ROLE_ANSWER
-from splitbrain.harness.check.timeline.failovers import GROUP_FAILOVER_EVENT
-from splitbrain.harness.check.timeline.primary_polls import FIRST_POLLS_NS, GROUPS_EVENT, PRIMARY_CHANGED
+from splitbrain.harness.check.timeline.primary_polls import FIRST_POLLS_NS
 from splitbrain.harness.core.error_words import explain_error
+from splitbrain.harness.core.events.primaries import GroupFailover, GroupsFound, PrimaryChanged, RoleAnswer
+from splitbrain.harness.core.events.run import HookFailed
 from splitbrain.harness.core.leader_groups import LeaderGroups
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.primary_support import can_name_primary
@@ -106,14 +106,14 @@ class PrimaryWatcher:
         if answer and self._groups.followed is not None and not self.has_groups:
             self.has_groups = True
             self.claims.follow_one_group()
-            self._events.emit(GROUPS_EVENT, {"followed": self._groups.followed, "count": len(answer)})
+            self._events.emit(GroupsFound(self._groups.followed, count=len(answer)))
         if leaders := self._groups.find_other_failovers(answer):
-            self._events.emit(GROUP_FAILOVER_EVENT, {"leaders": leaders})
+            self._events.emit(GroupFailover(leaders))
 
     def _record_dead_answers(self, asked: int, details: RolePoll, down: set[str]) -> None:
         """Record the answers of nodes that were down when they were asked. The check decides whether their heal had begun."""
         for node in sorted(down & details.direct & details.answered.keys()):
-            self._events.emit(ROLE_ANSWER, {"node": node, "asked": asked, "at": details.answered[node] - self._events.origin_ns})
+            self._events.emit(RoleAnswer(node, asked, at=details.answered[node] - self._events.origin_ns))
 
     async def _call_hook(self, details: RolePoll) -> tuple[Leaders, list[str]]:
         """Return the hook's answer, and the claimants in it that the run follows."""
@@ -142,8 +142,8 @@ class PrimaryWatcher:
 
     def _report_bug(self, error: Exception) -> None:
         bug = describe_hook_bug("primaries", error)
-        if bug and not any(event["event"] == "hook-failed" and event["says"] == bug for event in self._events.seen):
-            self._events.emit("hook-failed", {"says": bug})
+        if bug and not any(event.says == bug for event in self._events.log.select(HookFailed)):
+            self._events.emit(HookFailed(bug))
 
     def _record_change(self, primaries: list[str], newcomers: set[str]) -> None:
         """Emit `primary-changed` for each new list of claimants, with the time for which none was seen: the observed failover time."""
@@ -155,8 +155,7 @@ class PrimaryWatcher:
             self._first_seen_ns = now
         if primaries != before:
             unseen_s = round((now - (self._last_seen_ns or now)) / SECOND, 2)
-            fields = {"primaries": primaries, "before": before, "unseen_s": unseen_s, "before_faults": is_before_faults}
-            self._events.emit(PRIMARY_CHANGED, fields)
+            self._events.emit(PrimaryChanged(primaries, before, unseen_s, before_faults=is_before_faults))
         is_late_shard = is_before_faults and now - self._first_seen_ns <= FIRST_POLLS_NS and set(before) <= set(primaries)
         # The first answer is not a change, nor is an old primary that steps down late.
         if before and newcomers.difference(before) and not is_late_shard:

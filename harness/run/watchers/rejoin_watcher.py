@@ -10,17 +10,16 @@ the later ones count.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
-from typing import Any
 
-from splitbrain.harness.check.timeline.primary_polls import TERM_ENDED
 from splitbrain.harness.core.error_words import explain_error, reword_op_error
-from splitbrain.harness.core.events.cluster import Change
+from splitbrain.harness.core.events.base import Event, EventSink
+from splitbrain.harness.core.events.cluster import Change, NodeChanged
+from splitbrain.harness.core.events.primaries import TermEnded
+from splitbrain.harness.core.events.recovery import Rejoined, Rejoining
 from splitbrain.harness.core.followers import ask_ready
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED
-from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S, EventSink
+from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.run.watchers.active_faults import ActiveFault, ActiveFaults
@@ -56,7 +55,7 @@ class RejoinWatcher:
         nodes = [node.name for node in make_target_site(self._running.cluster).nodes if node.name in fault.affected]
         self._last_lifted, self._last_injection_ns = fault, self._active.last_injection_ns
         if nodes:
-            self._events.emit("rejoining", {"nodes": nodes, "of": fault.invoked})
+            self._events.emit(Rejoining(nodes, of=fault.invoked))
         for node in nodes:
             self._awaited.setdefault(node, []).append(fault.invoked)
             if node in self._tasks:  # its probe was sent during this fault, and may hang
@@ -67,14 +66,14 @@ class RejoinWatcher:
         """Return whether a node has not rejoined yet."""
         return bool(self._awaited)
 
-    def on_event(self, event: Mapping[str, Any]) -> None:
+    def on_event(self, event: Event) -> None:
         """Look again at a node that had rejoined as the primary, and has now lost that role. Give up one that was removed."""
-        if event["event"] == NODE_CHANGED and event["change"] == Change.REMOVED and event["node"] in self._tasks:
-            self._tasks.pop(event["node"]).cancel()
-            self._awaited.pop(event["node"], None)
-        if event["event"] != TERM_ENDED or self._last_lifted is None:
+        if isinstance(event, NodeChanged) and event.change == Change.REMOVED and event.node in self._tasks:
+            self._tasks.pop(event.node).cancel()
+            self._awaited.pop(event.node, None)
+        if not isinstance(event, TermEnded) or self._last_lifted is None:
             return
-        node = event["node"]
+        node = event.node
         has_other_cause = bool(self._active.faults) or self._active.last_injection_ns != self._last_injection_ns
         has_rejoined = node in self._tasks and self._tasks[node].done()
         if has_rejoined and node in self._last_lifted.struck and not has_other_cause:
@@ -82,7 +81,7 @@ class RejoinWatcher:
 
     async def _watch_again(self, node: str, fault: ActiveFault) -> None:
         if not await self._has_rejoined(node):
-            self._events.emit("rejoining", {"nodes": [node], "of": fault.invoked})
+            self._events.emit(Rejoining(nodes=[node], of=fault.invoked))
             self._awaited[node] = [fault.invoked]
             await self._watch(node)
 
@@ -114,7 +113,7 @@ class RejoinWatcher:
             return False
         self._active.returning.discard(node)
         for index in self._awaited.pop(node, ()):
-            self._events.emit("rejoined", {"node": node, "of": index})
+            self._events.emit(Rejoined(node, of=index))
         return True
 
     async def _has_rejoined(self, node: str) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+from splitbrain.harness.core.events.run import Stalled
 from splitbrain.harness.store.events import EventLog
 
 TICK_NS = 50_000_000
@@ -16,4 +17,4 @@ async def watch_stalls(events: EventLog) -> None:
         due_ns = events.now() + TICK_NS
         await asyncio.sleep(TICK_NS / 1e9)
         if events.now() - due_ns >= MIN_STALL_NS:
-            events.emit("stalled", {"since": due_ns})
+            events.emit(Stalled(due_ns))

@@ -15,13 +15,14 @@ from typing import Any, Protocol, runtime_checkable
 
 import msgspec
 
-from splitbrain.harness.check.explanations.run_failures import HOOK_FAILED
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import UsageError, summarize_error
+from splitbrain.harness.core.events.run import HookFailed
+from splitbrain.harness.core.events.status import StatusRules
 from splitbrain.harness.core.masking import mask_value
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.status import RULES_EVENT, Declared, StatusInvariant, StatusSample, explain_wrong_type
+from splitbrain.harness.core.protocols.status import StatusInvariant, StatusSample, explain_wrong_type
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import shorten
@@ -70,7 +71,7 @@ async def sample_statuses(running: Running, plan: Plan, events: EventLog, folder
     invariants, samplers = list_invariants(running.target), []
     if _has_hook(running.target):
         unsampled = "a URL may lead to any node, so no status is sampled" if plan.urls else ""
-        events.emit(RULES_EVENT, msgspec.to_builtins(Declared([invariant.rule for invariant in invariants], unsampled)))
+        events.emit(StatusRules([invariant.rule for invariant in invariants], unsampled))
         problems = Problems(events)
         for node in () if unsampled else make_target_site(running.cluster).nodes:
             samplers.append(NodeSampler(running.target, running.access(node.name), invariants, problems, folder / STATUS_FILE))
@@ -96,7 +97,7 @@ class Problems:
         """Record a warning, unless one of this kind was recorded before."""
         if kind not in self._reported:
             self._reported.add(kind)
-            self.events.emit(HOOK_FAILED, {"says": message})
+            self.events.emit(HookFailed(message))
 
 
 class NodeSampler:

@@ -61,8 +61,8 @@ async def test_a_run_follows_one_group_and_counts_the_failovers_of_all(tmp_path,
     watching = asyncio.create_task(watcher.watch(0))
     await asyncio.wait_for(is_over.wait(), 10)
     watching.cancel()
-    assert [event["primaries"] for event in events.seen if event["event"] == "primary-changed"] == followed
-    assert len(changes) == len(followed) - 1 and len(Timeline(History([]), events.seen).failover_times) == 2
+    assert [event["primaries"] for event in events.log.for_users() if event["event"] == "primary-changed"] == followed
+    assert len(changes) == len(followed) - 1 and len(Timeline(History([]), events.log.for_users()).failover_times) == 2
 
 
 @pytest.mark.parametrize(("leaders", "is_denied"), [(["n1"], True), (NAMES, False)])

@@ -24,6 +24,7 @@ from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.store.plan import Plan
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.docker_target import Echo
+from testkit.harness.stored_events import to_pair
 from tests.harness.manual_faults import CONNECT, manual_fault, until
 from tests.harness.runs import start_command
 
@@ -222,7 +223,7 @@ async def test_concurrent_faults_on_one_engine_do_not_interfere(theirs, client):
 async def test_kill_by_another_run_is_not_a_finding(theirs):
     a, b = theirs["a"], theirs["b"]
     first, second, seen = manual_fault([a, b], "clock", 60.0), manual_fault([b], "restart"), []
-    first._handle_event = lambda kind, fields: seen.append((kind, fields.get("node")))
+    first._handle_event = lambda event: seen.append((event.tag, to_pair(event)[1].get("node")))
     running = asyncio.ensure_future(first.run())
     assert await until(lambda: first.result.in_place, 30)
     assert (await second.run()).in_place

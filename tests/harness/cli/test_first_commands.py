@@ -248,7 +248,7 @@ def test_the_command_for_a_copy_has_what_the_original_was_started_with(parse, fi
     labels = {CONFIG_FILES: file.format(os.getcwd()), ENV_FILES: env_file.format(os.getcwd()), WORKING_DIR: os.path.abspath(folder)}
     results = make_error_results("", "")
     results.coverage = {"faults": {"kill": {"withheld": "it has data"}}}
-    add_copy_facts(results, Plan("redis", compose="shop"), Events([{"event": "compose-files", **describe_origin(labels)}]))
+    add_copy_facts(results, Plan("redis", compose="shop"), Events([describe_origin(labels)]))
     source = parse(results.tested["copy_command"].removeprefix("splitbrain")).copy_source
     assert [*source.files, *source.env_files, source.folder] == list(map(os.path.abspath, labels.values()))
 

@@ -18,6 +18,7 @@ from splitbrain.harness.check.checking import check_run
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.cli.commands import repeat_command
 from splitbrain.harness.cli.stored_verdict import read_results
+from splitbrain.harness.core.events.exits import UnexpectedExit
 from splitbrain.harness.core.sweep import Case, Sweep
 from splitbrain.harness.experiments.single_run import RunEnd
 from splitbrain.harness.report.kinds import make_report
@@ -179,7 +180,7 @@ def test_live_page_of_a_sweep_says_when_it_confirms_a_finding():
 @pytest.mark.parametrize("says", ["n1 exited with code 1", "exited with code 1"])
 def test_live_view_names_a_node_once(says):
     view = LiveView(Plan("shop"), text_only=True)
-    view.on_event({"time": 0, "event": "unexpected-exit", "node": "n1", "says": says})
+    view.on_event(UnexpectedExit("n1", says=says))
     assert list(view.notes) == ["0.0 s unexpected-exit: n1 exited with code 1"]
 
 

@@ -13,6 +13,7 @@ from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.backends.agent_link import AgentLink
 from splitbrain.harness.core.errors import LostError, SetupError, Unsupported
 from splitbrain.harness.core.protocols.fault_backend import ClockChange
+from testkit.harness.stored_events import to_pair
 from testkit.nemeses.lab import Lab, needs_lab
 from testkit.programs import require_program
 
@@ -29,7 +30,7 @@ def lab():
 @pytest.fixture
 async def plane(lab):
     events = []
-    made = AgentBackend(lab, lambda kind, fields: events.append((kind, dict(fields))), lambda line: None)
+    made = AgentBackend(lab, lambda event: events.append(to_pair(event)), lambda line: None)
     made.events = events
     await made.open()
     yield made

@@ -11,6 +11,7 @@ from splitbrain.checkers.assertions import Assertions
 from splitbrain.harness.clusters.docker.created import make_tar
 from splitbrain.harness.clusters.docker.sdk_output import AttachedOutput, find_output_path, identify_file, is_hidden
 from splitbrain.harness.clusters.sdk_variable import direct_assertions
+from splitbrain.harness.core.events.exits import MayExit
 from splitbrain.harness.core.protocols.cluster import SdkOutput
 from splitbrain.harness.core.util.sdk_output import CHUNK_BYTES, MAX_OPEN_FILES, VARIABLE, OutputFolder
 from splitbrain.harness.experiments.crash_sweep import explain_failed_assertions
@@ -52,8 +53,8 @@ class Node:
         self.reader.stop.set()
         await self.reader.watch()
         self.reader.finish()
-        self.warnings = [event["says"] for event in self.events.seen if event["event"] == "untested"]
-        return Assertions().check(sb.History([]), sb.CheckContext(events=self.events.seen, assertions=read_assertions(self.run)))
+        self.warnings = [event["says"] for event in self.events.log.for_users() if event["event"] == "untested"]
+        return Assertions().check(sb.History([]), sb.CheckContext(events=self.events.log.for_users(), assertions=read_assertions(self.run)))
 
 
 @pytest.fixture
@@ -200,7 +201,7 @@ async def test_a_failure_before_the_run_is_only_a_warning(node):
 
 @pytest.mark.parametrize(("nodes", "for_good", "valid"), [(["n1"], True, True), (["n2"], True, False), (["n1"], False, False)])
 async def test_only_damage_to_its_own_files_excuses_a_node(node, nodes, for_good, valid):
-    node.events.emit("may-exit", {"token": "1", "nodes": nodes, "for_good": for_good})
+    node.events.emit(MayExit(token="1", nodes=nodes, for_good=for_good))
     node.write(line("checksums match"))
     assert (await node.judge()).valid is valid
 
@@ -298,7 +299,7 @@ async def test_a_container_that_cannot_be_inspected_is_reported_and_hides_no_oth
 async def test_damage_excuses_no_failure_that_came_before_it(node):
     node.write(line("checksums match"))
     await node.reader.poll()
-    node.events.emit("may-exit", {"token": "1", "nodes": ["n1"], "for_good": True})
+    node.events.emit(MayExit(token="1", nodes=["n1"], for_good=True))
     assert (await node.judge()).valid is False
 
 

@@ -12,6 +12,7 @@ from splitbrain.harness.clusters.docker.engine import RUN
 from splitbrain.harness.clusters.docker.exit_reports import ExitReports
 from splitbrain.harness.clusters.docker.roster import Storage, classify_change
 from splitbrain.harness.core.errors import Unsupported, UsageError
+from splitbrain.harness.core.events.exits import UnexpectedExit
 from splitbrain.harness.core.protocols.containers import Container, Launch
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.target import Node, Target
@@ -79,10 +80,10 @@ def test_a_new_container_has_the_data_only_with_the_same_volumes(before, now, is
 
 def test_a_command_explains_only_the_exits_of_the_nodes_that_it_changed():
     seen = []
-    reports = ExitReports(lambda kind, fields: seen.append(fields["node"]))
+    reports = ExitReports(lambda event: seen.append(event.node))
     reports.defer()
     for node in ("n1", "n2"):
-        reports.report("unexpected-exit", {"node": node})
+        reports.report(UnexpectedExit(node))
     reports.release(["n1"])
     reports.report("unexpected-exit", {"node": "n1"})
     assert seen == ["n2", "n1"]
@@ -90,10 +91,10 @@ def test_a_command_explains_only_the_exits_of_the_nodes_that_it_changed():
 
 def test_a_command_explains_no_crash_of_a_node_that_it_changed():
     seen = []
-    reports = ExitReports(lambda kind, fields: seen.append(fields["code"]))
+    reports = ExitReports(lambda event: seen.append(event.code))
     reports.defer()
     for code in (0, 134, 137, 139, 143):
-        reports.report("unexpected-exit", {"node": "n1", "code": code})
+        reports.report(UnexpectedExit("n1", code))
     reports.release(["n1"])
     assert seen == [134, 139]
 

@@ -15,6 +15,7 @@ from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
 from splitbrain.harness.clusters.clients.relay_control import ClientRelay, can_filter_sockets
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.target import Node
+from testkit.harness.stored_events import to_pair
 
 pytestmark = pytest.mark.skipif(not can_filter_sockets(), reason="needs the right to filter TCP sockets")
 N1, N2 = Node("n1", 0), Node("n2", 1)
@@ -55,7 +56,7 @@ async def node():
 @pytest.fixture
 async def side():
     events = []
-    made = ClientRelay(lambda kind, fields: events.append((kind, dict(fields))))
+    made = ClientRelay(lambda event: events.append(to_pair(event)))
     made.events = events
     await made.open()
     yield made
@@ -157,7 +158,7 @@ async def test_large_data_and_eof_pass_in_both_directions(side, node):
 
 
 async def test_partition_lapses_when_the_harness_is_silent(node):
-    side = ClientRelay(lambda kind, fields: None, silence_s=0.05)  # heartbeats are further apart
+    side = ClientRelay(lambda event: None, silence_s=0.05)  # heartbeats are further apart
     await side.open()
     reader, writer = await connected(side, node)
     await side.cut("1", BOTH)
@@ -207,7 +208,7 @@ class FakeBackend:
 
 async def test_partition_of_clients_and_nodes_is_healed_for_both(node):
     between = FakeBackend()
-    plane = ClientFaultBackend(between, lambda kind, fields: None)
+    plane = ClientFaultBackend(between, lambda event: None)
     assert plane.site(node, "n1") is node  # directly
     with pytest.raises(Unsupported, match="no fault requested it"):
         await plane.cut("1", BOTH)
@@ -273,7 +274,7 @@ def in_a_thread_of_its_own(*address):
 
 
 async def test_clients_that_follow_announced_addresses_are_isolated_too(node):
-    plane, there = ClientFaultBackend(FakeBackend(), lambda kind, fields: None), "198.51.100.1"
+    plane, there = ClientFaultBackend(FakeBackend(), lambda event: None), "198.51.100.1"
     await plane.start_relay()
 
     async def client(connect, host):

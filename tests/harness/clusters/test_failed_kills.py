@@ -15,12 +15,14 @@ from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.watch import EventWatcher
 from splitbrain.harness.clusters.ssh import supervisor
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.events.exits import StartFailed
 from splitbrain.harness.core.op import FAIL, NEMESIS, OK, Op
 from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.history.history import History
 from splitbrain.harness.run.crashes import runner
+from splitbrain.harness.store.events import EventLog
 from splitbrain.nemeses.kill import Kill
 
 
@@ -120,8 +122,8 @@ async def test_node_that_another_harness_keeps_down_is_not_blamed():
 
 
 async def test_crash_sweep_does_not_blame_a_node_that_the_cluster_failed_to_start(monkeypatch, tmp_path):
-    sweep = AsyncMock(events=SimpleNamespace(seen=[]), target=SimpleNamespace(reforms=False), folder=tmp_path)
-    sweep._heal.side_effect = lambda: sweep.events.seen.append({"event": "start-failed", "node": "n1", "says": "no space left"})
+    sweep = AsyncMock(events=EventLog(tmp_path / "events.jsonl"), target=SimpleNamespace(reforms=False), folder=tmp_path)
+    sweep._heal.side_effect = lambda: sweep.events.emit(StartFailed("n1", "no space left"))
     sweep.plane.traces.return_value = []
     monkeypatch.setattr(runner, "await_recovery", AsyncMock(return_value=[{"node": "n1"}]))
     with pytest.raises(SetupError, match="no space left"):

@@ -111,7 +111,7 @@ async def test_a_user_who_may_not_filter_sockets_cuts_clients_off_from_a_contain
             return await reader.read(1)
 
     monkeypatch.setattr(socket_filter, "attach_drop_filter", refuse)
-    plane = ClientFaultBackend(SimpleNamespace(undo=undo_nothing), lambda kind, fields: None)
+    plane = ClientFaultBackend(SimpleNamespace(undo=undo_nothing), lambda event: None)
     async with open_node("127.0.0.9") as site, asyncio.timeout(10):
         site.nodes = [N1]
         site.address = site.listen = lambda node: "127.0.0.9"

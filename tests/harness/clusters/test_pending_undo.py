@@ -8,7 +8,7 @@ from splitbrain.harness.clusters.backends.undo import PendingUndo
 
 
 async def test_a_cancelled_undo_is_retried():
-    pending, calls = PendingUndo(lambda *event: None), []
+    pending, calls = PendingUndo(lambda event: None), []
 
     async def undo():
         calls.append("undo")

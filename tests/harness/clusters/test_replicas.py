@@ -8,9 +8,10 @@ import threading
 from splitbrain.harness.clusters.replicas.compare import _format_cell
 from splitbrain.harness.clusters.replicas.convergence import DUMP_TIMEOUT_S, ConvergenceMonitor, format_convergence
 from splitbrain.harness.clusters.replicas.differences import can_dump_replicas, find_differences, format_difference, snapshot_replicas
-from splitbrain.harness.core.events.replicas import ConvergenceResult, Difference
+from splitbrain.harness.core.events.replicas import ConvergenceResult, Difference, ReplicasCompared
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.capabilities import ErrorTable
+from testkit.harness.stored_events import to_pair
 from tests.harness.fake_replicas import NODES, Client, Held
 
 
@@ -56,6 +57,11 @@ def find_differences_naively(dumps, placed):
                 if not is_same_json(dumps[one].get(key) or None, dumps[other].get(key) or None):
                     apart.add(key)
     return apart
+
+
+async def conclude(run):
+    """Return the last comparison as it is stored."""
+    return to_pair(ReplicasCompared(await run.looks.conclude()))[1]
 
 
 def test_differences_of_random_dumps_match_the_definition():
@@ -151,7 +157,7 @@ async def test_convergence_time_counts_from_the_heal_and_ignores_later_writes():
     await run.look(2.2, n1={"a": 1, "b": 1, "new": 1})  # "under way" has arrived, "new" is not what the fault left
     await run.look(2.5, n2={"a": 1, "b": 1}, n3={"a": 1, "b": 1})
     await run.look(3.0, n1={"a": 1, "b": 1})
-    told = await run.looks.conclude()
+    told = await conclude(run)
     assert told["heals"] == [{"at_s": 2.0, "apart": 1, "equal_after_s": 0.5}]
     assert (told["still"], told["worst"], told["keys"]) == (0, 2, 2)
     assert format_convergence(told) == [
@@ -167,7 +173,7 @@ class SlowClient(Client):
 
 
 async def test_the_last_comparison_waits_for_dumps_that_are_too_slow_during_the_load():
-    told = await FakeRun({"n1": {"a": 2}, "n2": {"a": 2}, "n3": {"a": 1}}, client=SlowClient).looks.conclude()
+    told = await conclude(FakeRun({"n1": {"a": 2}, "n2": {"a": 2}, "n3": {"a": 1}}, client=SlowClient))
     assert (told["silent"], told["still"]) == ({}, 1)
 
 
@@ -178,7 +184,7 @@ async def test_a_comparison_during_the_load_does_not_wait_for_slow_dumps():
 
 
 async def test_the_result_has_text_for_a_value_that_json_lacks():
-    told = await FakeRun({"n1": {"a": 1j}, "n2": {"a": 2j}, "n3": {"a": 2j}}).looks.conclude()
+    told = await conclude(FakeRun({"n1": {"a": 1j}, "n2": {"a": 2j}, "n3": {"a": 2j}}))
     assert told["still"] == 1 and "1j" in json.dumps(told)
 
 
@@ -195,7 +201,7 @@ async def test_heal_counts_only_when_no_fault_is_active():
     run.nemesis(INVOKE, "heal", {"of": "all"}, "nemesis")
     run.nemesis(OK, "heal", {"of": "all"}, "nemesis")
     assert [heal.equal_after_s for heal in run.looks.result.heals] == [None, None]
-    told = await run.looks.conclude()
+    told = await conclude(run)
     assert (told["still"], told["still_keys"], told["examples"]) == (1, 1, [{"key": "a", "values": {"n1": 0, "n2": 1, "n3": 2}}])
     assert "replicas still differ at the end, in 1 of 1 keys" in format_convergence(told)[0]
 
@@ -205,7 +211,7 @@ async def test_convergence_needs_answers_from_all_nodes():
     run.fault()
     await run.look(0.1)
     await run.look(0.2)  # the two that answer are equal
-    told = await run.looks.conclude()
+    told = await conclude(run)
     assert format_convergence(told) == [
         "replicas: not all nodes could be compared at the end; largest difference seen: 0 entries",
         "  healed at 0.0 s: not seen to converge before the end",
@@ -274,7 +280,7 @@ def test_large_data_is_compared_only_if_final_reads_wait_for_it(monkeypatch):
         until = run.looks.comparison_count
         await asyncio.sleep(0.05)
         assert run.looks.comparison_count == until  # the one that noticed was the last
-        told = await run.looks.conclude()
+        told = await conclude(run)
         assert run.looks.comparison_count == until
         assert any("n1 was left out: it held more than" in line for line in format_convergence(told))
         run.looks.waited_for = True

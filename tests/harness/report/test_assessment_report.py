@@ -24,6 +24,7 @@ from splitbrain.harness.report.assessment.table import format_table
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.store.assessment import AssessedService, find_leading_part, write_assessment
 from testkit.harness.assessments import LOG_LINE, SAYS, SimulatedAssessment, simulate_failure, simulate_weak_cluster
+from testkit.harness.stored_events import to_pair
 from testkit.harness.stored_runs import HOSTILE_TEXT
 from tests.harness.foreign import get
 from tests.harness.junit_rules import find_violations
@@ -283,7 +284,7 @@ def test_the_verdict_says_once_what_the_copy_lacks(tmp_path):
     notes = ("/shop/db-files starts empty", "updater is left out")
     spec = SimpleNamespace(attach=SimpleNamespace(copy=Copy("abc123", "sb-abc123", "compose.json", notes=notes)), emit=Mock())
     emit_origin(Mock(), spec, "db")
-    event, fields = spec.emit.call_args.args
+    event, fields = to_pair(*spec.emit.call_args.args)
     assessment = SimulatedAssessment(tmp_path)
     for failure in ("replica-restart", "power-cut"):
         assessment.play(failure, run=simulate_failure(failure).emit(0, event, **fields))

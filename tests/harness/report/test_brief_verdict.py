@@ -10,6 +10,8 @@ import msgspec
 import pytest
 
 from splitbrain.harness.check.scenarios.verdict import check_trials
+from splitbrain.harness.core.events.faults import FaultRequest, FaultsRequested
+from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.sweep import Missed
 from splitbrain.harness.core.verdict import Anomaly, Reason
 from splitbrain.harness.report import summary
@@ -159,13 +161,13 @@ def test_command_that_is_printed_above_the_live_view_is_not_broken(monkeypatch):
 def test_phases_are_printed_in_words(nemesis, words, capsys):
     view = LiveView(Plan("shop", nemesis=nemesis), text_only=True)
     for phase in ("target-up", "fault"):
-        view.on_event({"time": 0, "event": "phase", "phase": phase})
+        view.on_event(PhaseBegan(phase))
     assert capsys.readouterr().out == f"    0.0 s  waiting for the system to be ready\n    0.0 s  {words}\n"
 
 
-@pytest.mark.parametrize("faults", [{}, {"kill": {"possible": True}}])
+@pytest.mark.parametrize("faults", [{}, {"kill": FaultRequest(possible=True, why="")}])
 def test_a_replay_announces_faults_only_if_it_has_some(faults, capsys):
     view = LiveView(Plan("shop", schedule="run/schedule.toml"), text_only=True)
-    view.on_event({"time": 0, "event": "faults", "faults": faults})
-    view.on_event({"time": 0, "event": "phase", "phase": "fault"})
+    view.on_event(FaultsRequested(faults))
+    view.on_event(PhaseBegan("fault"))
     assert ("with faults" in capsys.readouterr().out) == bool(faults)

@@ -9,6 +9,7 @@ import xml.etree.ElementTree as xml
 import pytest
 
 from splitbrain.harness.clusters.backends.agent import AgentBackend
+from splitbrain.harness.core.events.codec import encode_event
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.protocols.cluster import NodeLocation
@@ -17,6 +18,7 @@ from splitbrain.harness.report.panels.clocks import draw_clock_chart, format_clo
 from splitbrain.harness.run.watchers.clock_offsets import compute_offsets, watch_clocks
 from splitbrain.nemeses.agent.clock import vdso
 from splitbrain.nemeses.agent.clock.offsets import measure_offsets
+from testkit.harness.stored_events import to_pair
 
 MS, S = 1_000_000, 1_000_000_000
 
@@ -34,7 +36,7 @@ def test_offset_of_a_patched_process_is_read_and_missing_processes_are_reported(
     def read():
         found = measure_offsets({"n1": [process.pid], "n2": [], "n3": [2**22 + 1]})
         assert found["nodes"]["n2"] == {"why": "it has no running process"} and found["nodes"]["n3"]["why"]
-        return compute_offsets(found["nodes"], 0, 0)
+        return encode_event(compute_offsets(found["nodes"], 0, 0))
 
     for asked in (0, 1500, -700):
         if asked:
@@ -52,7 +54,7 @@ def test_remote_offset_is_bounded_by_the_round_trip():
         there = sent + rng.randint(0, 50 * MS)
         back = there + rng.randint(0, 50 * MS)
         read = {"low": own - 1000, "high": own + 1000, "now": there + machine, "boot": "another"}
-        low, high = compute_offsets({"n1": read}, sent, back)["nodes"]["n1"]
+        low, high = compute_offsets({"n1": read}, sent, back).nodes["n1"]
         assert low - 0.001 <= (machine + own) / MS <= high + 0.001
         assert high - low <= (back - sent) / MS + 0.004
 
@@ -66,7 +68,7 @@ async def test_lost_agent_is_reported_and_not_restarted_for_a_clock_reading():
 
     plane, events = AgentBackend(Host(), None, None), asyncio.Queue()
     plane._link.gone.set()
-    watching = asyncio.create_task(watch_clocks(plane, ["n1"], lambda kind, fields: events.put_nowait((kind, fields))))
+    watching = asyncio.create_task(watch_clocks(plane, ["n1"], lambda event: events.put_nowait(to_pair(event))))
     kind, fields = await asyncio.wait_for(events.get(), 5)
     watching.cancel()
     assert kind == "offset" and fields["nodes"] == {} and "the fault agent exited" in fields["unread"]["n1"]

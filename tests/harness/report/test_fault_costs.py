@@ -126,10 +126,10 @@ async def test_a_stall_of_the_harness_is_recorded(tmp_path):
     await asyncio.sleep(0)
     asyncio.get_running_loop().call_soon(time.sleep, 0.3)
     async with asyncio.timeout(10):
-        while not any(event["event"] == "stalled" for event in events.seen):
+        while not any(event["event"] == "stalled" for event in events.log.for_users()):
             await asyncio.sleep(0)
     watcher.cancel()
-    assert max(event["time"] - event["since"] for event in events.seen if event["event"] == "stalled") >= 0.24e9
+    assert max(event["time"] - event["since"] for event in events.log.for_users() if event["event"] == "stalled") >= 0.24e9
 
 
 def test_a_crash_that_erases_everything_is_not_blamed_on_an_earlier_failover(tmp_path):

@@ -8,7 +8,10 @@ from rich.console import Console
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import Case, build_run_context
+from splitbrain.harness.core.events.cluster import Nodes
 from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.exits import ExitByOthers, UnexpectedExit
+from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.history import History
@@ -36,7 +39,7 @@ def render_text(view):
 
 def test_the_live_view_names_the_nodes_that_answer_and_those_that_are_silent():
     view = LiveView(Plan(target="etcd", cluster="docker", workload="register", seed=5), text_only=False)
-    view.on_event({"time": 0, "event": "nodes", "nodes": ["n1", "n2", "n3"], "labels": {"n3": "shop_db_3"}})
+    view.on_event(Nodes(["n1", "n2", "n3"], labels={"n3": "shop_db_3"}))
     for index, (second, node, type_) in enumerate(
         [(1, "n1", "ok"), (1, "n2", "ok"), (2, "n3", "fail"), (4, "n2", "info"), (5, "n1", "ok")]
     ):
@@ -50,8 +53,8 @@ def test_service_output_cannot_inject_terminal_escapes(capsys):
     view = LiveView(Plan(target="my[/db]\x1b[31m.py"), text_only=True)
     view.on_op(Op(60, S, 1, "invoke", "[/f]\x1b[31m", 4))
     view.on_op(Op(61, S, 1, "ok", "[/f]\x1b[31m", 4))
-    view.on_event({"time": 1, "event": "exit-by-others", "says": evil})
-    view.on_event({"time": 1, "event": "unexpected-exit", "node": "n1", "says": evil})
+    view.on_event(ExitByOthers("n1", says=evil, time=1))
+    view.on_event(UnexpectedExit("n1", says=evil, time=1))
     view.on_op(Op(62, 2 * S, "nemesis:1", "invoke", "clock", {}))
     view.on_op(Op(63, 2 * S, "nemesis:1", "fail", "clock", {}, evil))
     assert "\x1b" not in capsys.readouterr().out and "\x1b" not in render_text(view) and "\\x1b[31m" in render_text(view)
@@ -60,7 +63,7 @@ def test_service_output_cannot_inject_terminal_escapes(capsys):
 def test_the_live_view_counts_what_was_recorded_and_shows_what_is_broken_now():
     view = LiveView(Plan(target="etcd", cluster="docker", workload="register", seed=5), text_only=False)
     assert "no operation has completed yet" in render_text(view) and "etcd on docker, register, seed 5" in render_text(view)
-    view.on_event({"time": S, "event": "phase", "phase": "fault"})
+    view.on_event(PhaseBegan("fault", time=S))
     for i in range(10):
         view.on_op(Op(4 * i, S + i * S // 10, 0, "invoke", "read", None))
         view.on_op(Op(4 * i + 1, S + i * S // 10 + 7_000_000, 0, "ok", "read", 3))
@@ -84,9 +87,9 @@ def test_the_live_view_counts_what_was_recorded_and_shows_what_is_broken_now():
 
 def test_without_terminal_each_phase_prints_one_line(capsys):
     view = LiveView(Plan(target="etcd"), text_only=True)
-    view.on_event({"time": 3 * S, "event": "phase", "phase": "heal"})
+    view.on_event(PhaseBegan("heal", time=3 * S))
     view.say("something")
-    LiveView(Plan(target="etcd"), text_only=True, silent=True).on_event({"time": 3 * S, "event": "phase", "phase": "heal"})
+    LiveView(Plan(target="etcd"), text_only=True, silent=True).on_event(PhaseBegan("heal", time=3 * S))
     assert capsys.readouterr().out == "    3.0 s  healing the faults\nsomething\n"
 
 

@@ -46,4 +46,4 @@ def test_the_clients_use_the_password_that_the_server_demands(monkeypatch, offer
     asyncio.run(follower.prepare())
     server.password = demanded[1]
     asyncio.run(follower.follow(AppliedChange("change.yaml", ["db"])))
-    assert (system.target.opt["password"], [call.args[0] for call in log.emit.call_args_list]) == (used, events)
+    assert (system.target.opt["password"], [call.args[0].tag for call in log.emit.call_args_list]) == (used, events)

@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from splitbrain.harness.check.remedies.addresses import select_address_fixes
+from splitbrain.harness.core.events.codec import encode_event
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.failures.layout import Layout
@@ -47,7 +48,7 @@ def follow(monkeypatch):
         cluster = SimpleNamespace(
             mover=mover, nodes=nodes, apart=apart, entry_point=None, read_containers=AsyncMock(return_value=containers)
         )
-        sink = SimpleNamespace(emit=lambda kind, fields: events.append({"event": kind, **fields}))
+        sink = SimpleNamespace(emit=lambda event: events.append(encode_event(event)))
         await MovedNodes(cluster, False, sink, print, asyncio.Event()).await_proxies(30.0)
         return events, mover.age_s
 

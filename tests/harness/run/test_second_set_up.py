@@ -3,13 +3,14 @@
 import asyncio
 from types import SimpleNamespace
 
-import msgspec
 import pytest
 
 import splitbrain as sb
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.events.projects import Backing, ServiceStorage
-from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, SET_UP_AGAIN
+from splitbrain.harness.core.events.cluster import Nodes
+from splitbrain.harness.core.events.projects import Backing, ProjectDown, ProjectStorage, ServiceStorage
+from splitbrain.harness.core.events.recovery import NotRecovered
+from splitbrain.harness.core.protocols.recreation import SET_UP_AGAIN
 from splitbrain.harness.run.recovery import second_set_up
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
@@ -42,8 +43,8 @@ def bring_up(tmp_path, monkeypatch):
         monkeypatch.setattr(second_set_up, "retry_hook", retry_hook)
         services = {f"db{number}": storage for number, storage in enumerate(storages)}
         events = EventLog(tmp_path / "events.jsonl")
-        events.emit("nodes", {"nodes": list(services), "roles": {name: name for name in services}, "serving": list(services)})
-        events.emit(PROJECT_DOWN, {"services": msgspec.to_builtins(services)})
+        events.emit(Nodes(nodes=list(services), roles={name: name for name in services}, serving=list(services)))
+        events.emit(ProjectDown(ProjectStorage(services)))
         system = SimpleNamespace(target=sb.Target({"ready_timeout": 1.0}), cluster=None, names=[])
         step = second_set_up.SecondSetUp(Plan("", set_up="form", via=via), system, system, events, tmp_path, open_client)
         events.listeners.append(step.on_event)
@@ -54,8 +55,8 @@ def bring_up(tmp_path, monkeypatch):
 
 
 def list_kinds(events):
-    kinds = [event["event"] for event in events.seen]
-    return kinds[kinds.index(PROJECT_DOWN) + 1 :]
+    kinds = [event["event"] for event in events.log.for_users()]
+    return kinds[kinds.index("project-down") + 1 :]
 
 
 def test_an_empty_system_gets_the_command_and_then_the_set_up_of_its_target(bring_up):
@@ -66,8 +67,8 @@ def test_an_empty_system_gets_the_command_and_then_the_set_up_of_its_target(brin
 def test_a_system_with_data_gets_neither_and_is_told_so_only_if_it_stays_broken(bring_up):
     steps, events = bring_up(KEPT, ERASED)
     assert (steps, list_kinds(events)) == ([], [])
-    events.emit("not-recovered", {"node": "db1"})
-    assert events.seen[-1]["says"] == second_set_up.NOT_REPEATED.format(occasion="`down` and `up`")
+    events.emit(NotRecovered("db1", waited_s=5.0, says="it is down"))
+    assert events.log.for_users()[-1]["says"] == second_set_up.NOT_REPEATED.format(occasion="`down` and `up`")
 
 
 @pytest.mark.parametrize("storage", [WITHOUT_POLICY, ERASED])

@@ -13,7 +13,7 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.sweep import PROGRESS
+from splitbrain.harness.core.events.run import SweepProgress
 from splitbrain.harness.scenarios import runs
 from splitbrain.harness.scenarios.campaign import Settings
 from splitbrain.harness.scenarios.file import load_suite
@@ -60,7 +60,7 @@ def script(tmp_path, monkeypatch):
         async def run(log, emit):
             for note in made.notes:
                 log.notes.append(note)
-                emit(PROGRESS, {"done": 0, "total": 1, "says": note})
+                emit(SweepProgress(done=0, total=1, says=note))
             log.scenarios, log.trials, log.coverage = made.scenarios, made.trials, made.coverage
             while not json.loads(Path("store/latest/trials.json").read_text())["scenarios"]:
                 await asyncio.sleep(0.01)

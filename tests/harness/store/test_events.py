@@ -2,6 +2,8 @@
 
 import pytest
 
+from splitbrain.harness.core.events.recovery import NotRecovered
+from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.store.events import EventLog, read_events
 
 
@@ -10,8 +12,8 @@ def stored(tmp_path):
     path = tmp_path / "events.jsonl"
     log = EventLog(path)
     for name in ("healthy", "fault", "heal"):
-        log.emit("phase", {"phase": name})
-    log.emit("not-recovered", {"node": "n1"})
+        log.emit(PhaseBegan(name))
+    log.emit(NotRecovered("n1", waited_s=5.0, says="it is down"))
     log.close()
     return path
 

@@ -14,7 +14,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import msgspec
 from docker.errors import APIError
 
 from splitbrain.harness.clusters.detection import detect_instances
@@ -32,17 +31,18 @@ from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.roster import ChangingCluster, Roster
 from splitbrain.harness.core.errors import SplitbrainError, Unsupported
 from splitbrain.harness.core.events.cluster import Basis, Change
-from splitbrain.harness.core.events.projects import AppliedChange
+from splitbrain.harness.core.events.projects import AppliedChange, ChangeApplied, ChangeDoubt
+from splitbrain.harness.core.events.recovery import NodeStuck, NotRecovered
+from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.fix_steps import Step
 from splitbrain.harness.core.masking import register_secrets
-from splitbrain.harness.core.protocols.applying import CHANGE_APPLIED, CHANGE_DOUBT, ChangeFollower
+from splitbrain.harness.core.protocols.applying import ChangeFollower
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.fault_backend import Evidence, UndoEvidence
 from splitbrain.harness.core.protocols.recreation import STEP_LIMIT_S
 from splitbrain.harness.core.protocols.server_programs import StepLogin
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.readiness import has_default_timeout
-from splitbrain.harness.core.service import STUCK_EVENT
 from splitbrain.harness.core.target_loading import load_target_class
 
 MECHANISM = "Compose replaces the containers whose settings the override changes"
@@ -117,7 +117,7 @@ class CopyApplier:
             await self._calls.call_with_limit("applying the override", partial(self._start, waiting, not has_set_up), 2 * STEP_LIMIT_S)
         await self._calls.call("following the new containers", self._containers.events.catch_up)
         change = await self._calls.call("inspecting the copy", partial(self._describe_change, waiting))
-        self._emit(CHANGE_APPLIED, msgspec.to_builtins(change))
+        self._emit(ChangeApplied(change))
         if kept := await self._calls.call("inspecting the copy", self._describe_kept_addition):
             self._doubt(kept)
         if self._cluster.is_hurried:
@@ -126,7 +126,7 @@ class CopyApplier:
         if self._failure is not None and not self._failure.is_certain and not waiting.failed:
             self._doubt(self._describe_failure(self._failure))
         if self._runner.has_outwaited_compose and not waiting.failed:
-            self._emit("warning", {"says": GAVE_UP})
+            self._emit(Warned(GAVE_UP))
         if self._failure is not None or not self._list_tested_services().isdisjoint(change.down):
             return
         if self.follower is not None and not await self._calls.await_with_limit(self.follower.follow(change), STEP_LIMIT_S):
@@ -261,8 +261,8 @@ class CopyApplier:
         for failed in waiting.failed.values():
             name = node_names.get(failed.container, failed.service)
             if not failed.is_running:  # a slow machine is no excuse
-                self._emit(STUCK_EVENT, {"node": name, "line": failed.says, "says": f"it {failed.says}", "of": None})
-            self._emit("not-recovered", {"node": name, "waited_s": waited_s, "says": f"it {failed.says}"})
+                self._emit(NodeStuck(name, line=failed.says, says=f"it {failed.says}", of=None))
+            self._emit(NotRecovered(name, waited_s, f"it {failed.says}"))
 
     def _is_scaled_down(self, service: str) -> bool:
         before = [container for container in self._before if get_service(container) == service]
@@ -276,7 +276,7 @@ class CopyApplier:
             self._engine.api.stop(container, timeout=0)
 
     def _doubt(self, says: str) -> None:
-        self._emit(CHANGE_DOUBT, {"says": says})
+        self._emit(ChangeDoubt(says))
 
     @contextlib.contextmanager
     def _doubt_errors(self) -> Iterator[None]:

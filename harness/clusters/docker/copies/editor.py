@@ -19,6 +19,7 @@ from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.roster import ChangingCluster, Roster
 from splitbrain.harness.core.errors import SetupError, Unsupported
 from splitbrain.harness.core.events.cluster import Basis, Change
+from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy
@@ -101,7 +102,7 @@ class CopyEditor:
             await self._roster.announce(self._get_node(node), Change.FAILED, basis, self._replaced_at.pop(node))
 
     def _warn_from_thread(self, says: str) -> None:
-        self._loop.call_soon_threadsafe(self._cluster.spec.emit, "warning", {"says": says})
+        self._loop.call_soon_threadsafe(self._cluster.spec.emit, Warned(says))
 
     def _get_node(self, name: str) -> Node:
         for node in self._cluster.nodes:

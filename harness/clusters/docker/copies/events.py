@@ -5,13 +5,10 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
-
-import msgspec
 
 from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.core.events.projects import ComposeFiles, CopyAttached, SettingsMissing
 from splitbrain.harness.core.protocols.cluster import ClusterSpec
-from splitbrain.harness.core.protocols.copies import MISSING_SETTINGS
 
 CONFIG_FILES, WORKING_DIR = "com.docker.compose.project.config_files", "com.docker.compose.project.working_dir"
 ENV_FILES = "com.docker.compose.project.environment_file"
@@ -20,22 +17,22 @@ ENV_FILES = "com.docker.compose.project.environment_file"
 def emit_origin(engine: Engine, spec: ClusterSpec, container: str) -> None:
     """Emit the event `compose-files`; or `copy`, and one for the settings that the copy lacks. `container` is one of the run's nodes."""
     if (copy := spec.attach.copy) is not None:
-        spec.emit("copy", {"id": copy.id, "notes": list(copy.notes), "added_volumes": copy.disks.get("added", {})})
+        spec.emit(CopyAttached(copy.id, list(copy.notes), added_volumes=copy.disks.get("added", {})))
         for missing in copy.missing_settings:
-            spec.emit(MISSING_SETTINGS, msgspec.to_builtins(missing))
+            spec.emit(SettingsMissing(missing))
     elif spec.attach.compose:
-        spec.emit("compose-files", describe_origin(engine.api.inspect_container(container)["Config"].get("Labels") or {}))
+        spec.emit(describe_origin(engine.api.inspect_container(container)["Config"].get("Labels") or {}))
 
 
-def describe_origin(labels: Mapping[str, str]) -> dict[str, Any]:
-    """Return the `files`, `env_files` and `project_directory` that a container was started with. The last two are empty by default."""
+def describe_origin(labels: Mapping[str, str]) -> ComposeFiles:
+    """Return what a container was started with."""
     folder, files = labels.get(WORKING_DIR, ""), find_compose_files(labels)
     # A file that is not found keeps its name, since a copy without it would silently have other settings.
     env_files = [_find_file(name, labels) or name for name in labels.get(ENV_FILES, "").split(",") if name]
     if env_files == [os.path.relpath(os.path.join(folder, ".env"))]:
         env_files = []
     has_own_folder = folder and files and os.path.realpath(os.path.dirname(files[0])) != os.path.realpath(folder)
-    return {"files": files, "env_files": env_files, "project_directory": os.path.relpath(folder) if has_own_folder else ""}
+    return ComposeFiles(files, env_files, os.path.relpath(folder) if has_own_folder else "")
 
 
 def find_compose_files(labels: Mapping[str, str]) -> list[str]:

@@ -7,8 +7,6 @@ import threading
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-import msgspec
-
 from splitbrain.harness.clusters.docker.copies.down_up import CopyProject
 from splitbrain.harness.clusters.docker.copies.limited_calls import LimitedCalls
 from splitbrain.harness.clusters.docker.copies.waiting import ReadinessWait
@@ -17,9 +15,12 @@ from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.roster import ChangingCluster
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.events.cluster import LeftBroken
+from splitbrain.harness.core.events.projects import ProjectDown, RecreationDoubt
+from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, UndoEvidence
-from splitbrain.harness.core.protocols.recreation import PROJECT_DOWN, RECREATION_DOUBT, RECREATION_EFFECT, STEP_LIMIT_S
+from splitbrain.harness.core.protocols.recreation import RECREATION_EFFECT, STEP_LIMIT_S
 
 RECREATION = Mechanism(RECREATION_EFFECT, "Compose stops and starts all containers, which are replaced in between")
 MIN_UP_LIMIT_S = 120.0
@@ -60,10 +61,10 @@ class CopyRecreator:
                 await self._calls.call_with_limit("stopping the copy", self._stop, STEP_LIMIT_S)
                 await self._calls.call("removing the copy's containers", self._project.remove)
             except SplitbrainError as error:
-                self._emit(RECREATION_DOUBT, {"says": error.seen})
+                self._emit(RecreationDoubt(error.seen))
                 raise
             self._is_removed = True
-            self._emit(PROJECT_DOWN, msgspec.to_builtins(storage))
+            self._emit(ProjectDown(storage))
         nodes = self._cluster.nodes
         return {"mechanism": RECREATION.name, "in_place": True, "nodes": {node.name: {"in_place": True} for node in nodes}}
 
@@ -92,7 +93,7 @@ class CopyRecreator:
                 self._leave_down(node.name)
                 if not self._cluster.is_hurried:
                     problem = "is not running after `up`"
-                    self._emit("left-broken", {"container": node.label, "problem": problem, "says": f"{node.label} {problem}"})
+                    self._emit(LeftBroken(container=node.label, problem=problem, says=f"{node.label} {problem}"))
         return {"exercised": self._is_removed, "in_place": True}
 
     async def _start(self) -> None:
@@ -100,26 +101,26 @@ class CopyRecreator:
         limit_s = min(max(MIN_UP_LIMIT_S, float(self._cluster.options["ready_timeout"])), STEP_LIMIT_S)
         problem = await self._calls.call_with_limit("starting the copy", partial(self._project.start, notices.append), limit_s)
         if self._cluster.is_hurried:
-            self._emit(RECREATION_DOUBT, {"says": "the run was interrupted during `up`"})
+            self._emit(RecreationDoubt("the run was interrupted during `up`"))
         elif problem:
             await self._report_failed_start(problem)
         else:
             if notices:
-                self._emit("warning", {"says": GAVE_UP})
+                self._emit(Warned(GAVE_UP))
             await self._await_jobs()
 
     async def _await_jobs(self) -> None:
         limit_s = min(JOB_PATIENCE * self._jobs_s + JOB_MARGIN_S, MIN_UP_LIMIT_S)
         if running := await self._calls.call_with_limit("waiting for the copy's jobs", self._project.await_jobs, limit_s):
             says = f"`up` after `down` started {format_name_list(running)} again, which did not finish in twice its first time"
-            self._emit("warning", {"says": says})
+            self._emit(Warned(says))
 
     async def _finish_start(self) -> None:
         """Await `after_up`, but not beyond the limit or an interruption."""
         if self.after_up is None or self._cluster.is_hurried:
             return
         if not await self._calls.await_with_limit(self.after_up(), STEP_LIMIT_S):
-            self._emit(RECREATION_DOUBT, {"says": "the set-up after `up` did not finish"})
+            self._emit(RecreationDoubt("the set-up after `up` did not finish"))
 
     async def _report_failed_start(self, problem: str) -> None:
         """Hold a failure of `up` against the project only if one of its services has failed. Otherwise it may be the Engine's."""
@@ -133,6 +134,6 @@ class CopyRecreator:
             return ""
 
         if failure := await self._calls.call("inspecting the copy", explain_failure):
-            self._emit("warning", {"says": f"`up` failed after `down`: {failure}"})
+            self._emit(Warned(f"`up` failed after `down`: {failure}"))
         else:
-            self._emit(RECREATION_DOUBT, {"says": f"`up` failed, although no service did: {problem}"})
+            self._emit(RecreationDoubt(f"`up` failed, although no service did: {problem}"))

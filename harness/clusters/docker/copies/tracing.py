@@ -20,6 +20,7 @@ from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.roster import ChangingCluster, list_data_mounts
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.events.run import Untested, Warned
 from splitbrain.harness.core.protocols.cluster import NodeLocation
 from splitbrain.harness.core.protocols.node_changes import Replacement
 from splitbrain.harness.core.protocols.points import OPTIONAL_POINT_EFFECT
@@ -48,13 +49,13 @@ class TracedCopy:
         if obstacles and not (self.is_optional and nodes):
             raise SetupError(obstacles[0], "nothing was run", UNTRACED_HINT)
         for obstacle in obstacles:
-            self._cluster.spec.emit("untested", {"says": obstacle})
+            self._cluster.spec.emit(Untested(says=obstacle))
         spec, names = self._cluster.spec, [node.name for node in nodes]
         says = "the servers were restarted before the load, to trace their system calls; that undoes settings that were only in memory"
         if self.is_optional:  # the run's kills would undo those settings too
             spec.say("restarting the servers, to trace their file operations")
         else:
-            spec.emit("warning", {"says": says})
+            spec.emit(Warned(says))
         await self._cluster.stop(names, scale_limit(STOP_LIMIT_S))
         await finish_all(asyncio.to_thread(self._recreate, node) for node in nodes)
         await self._cluster.start(names)

@@ -66,8 +66,8 @@ class RunningProject:
         """Return the files that the project was started from; false if one is missing."""
         newest = max(self.containers.values(), key=lambda inspected: str(inspected["Created"]))  # an override may have come later
         origin = describe_origin(_get_labels(newest))
-        files, env_files = (tuple(map(os.path.abspath, origin[key])) for key in ("files", "env_files"))
-        folder = origin["project_directory"] and os.path.abspath(origin["project_directory"])
+        files, env_files = (tuple(map(os.path.abspath, paths)) for paths in (origin.files, origin.env_files))
+        folder = origin.project_directory and os.path.abspath(origin.project_directory)
         return CopySource(files, (ALL_PROFILES,), env_files=env_files, project_directory=folder)
 
 

@@ -15,7 +15,9 @@ from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone
 from splitbrain.harness.clusters.kubernetes.faults.fleet import PodFleet
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, Say
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.faults import FaultInterrupted
+from splitbrain.harness.core.protocols.cluster import AgentHost, Say
 from splitbrain.harness.core.protocols.fault_backend import Evidence, NodeEvidence, UndoEvidence
 
 TIMING = {"silence_s": 6.0}  # not scaled with the load: faults end within 10 s of losing the harness or the API server
@@ -72,7 +74,7 @@ class PodBackend(AgentBackend):
                 self._interrupted.setdefault(token, f"Kubernetes ended the container of {node} during the pause")
         evidence = await super().undo(token)
         if why := self._interrupted.pop(token, ""):
-            self.emit("fault-interrupted", {"token": token, "says": f"a fault does not count, because {why}"})
+            self.emit(FaultInterrupted(token, f"a fault does not count, because {why}"))
             evidence |= {"exercised": False, "unverified": why}
             return {**evidence, "why": why if evidence["in_place"] else f"{why}; {evidence.get('why', '')}"}
         return evidence

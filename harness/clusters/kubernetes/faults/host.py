@@ -30,6 +30,7 @@ from splitbrain.harness.clusters.kubernetes.faults.watch import ContainerLog
 from splitbrain.harness.clusters.kubernetes.kubectl import Kubectl
 from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.events.run import Untested, Warned
 from splitbrain.harness.core.protocols.cluster import ClusterSpec, HostDefaults, LinkController, NodeLocation, Status
 from splitbrain.harness.core.protocols.fault_backend import Mechanism, NodeEvidence
 from splitbrain.harness.core.protocols.target import Node
@@ -91,8 +92,8 @@ class PodHost(HostDefaults):
                 self._follow_log(member, from_start=False)
         self._warn_of_data_loss()
         if self._spec.needs & {"links", "flap"} and (says := explain_untested_failover(member.pod for member in members.values())):
-            self._spec.emit("warning", {"says": says})
-            self._spec.emit("untested", {"says": says})
+            self._spec.emit(Warned(says))
+            self._spec.emit(Untested(says=says))
 
     def _make_member(self, node: Node) -> Member:
         pod = next((pod for pod in self._tracker.watch.pods.values() if pod.name == node.label), None)
@@ -109,7 +110,7 @@ class PodHost(HostDefaults):
         for member in self._tracker.members.values() if deleted or "process" in self._spec.needs else ():
             if self._ports.get(member.name) and (place := explain_data_loss(member.pod, member.container, deleted)):
                 says = f"{member.pod.name} keeps its data in {place}, so it loses all of it when {'deleted' if deleted else 'killed'}"
-                self._spec.emit("warning", {"says": says})
+                self._spec.emit(Warned(says))
 
     async def open_agent(self, kube_node: str) -> AgentPod:
         """Return the running agent pod on a Kubernetes node, creating it if necessary."""

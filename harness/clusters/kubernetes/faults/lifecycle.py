@@ -24,7 +24,9 @@ from splitbrain.harness.clusters.kubernetes.faults.restarts import (
 )
 from splitbrain.harness.clusters.kubernetes.kubectl import Kubectl, KubectlError
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.protocols.cluster import Emit, Status
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.exits import StartFailed
+from splitbrain.harness.core.protocols.cluster import Status
 from splitbrain.harness.core.protocols.fault_backend import NodeEvidence
 from splitbrain.harness.core.util.deadlines import Deadline
 
@@ -150,7 +152,7 @@ class PodLifecycle:
     def report_not_started(self, node: str) -> None:
         """Record that Kubernetes, not the service, is why a node is down."""
         if not self._members()[node].reactions.crashed:
-            self._emit("start-failed", {"node": node, "says": f"Kubernetes has not started {node} again: {self.explain_down(node)}"})
+            self._emit(StartFailed(node, f"Kubernetes has not started {node} again: {self.explain_down(node)}"))
 
     async def _is_up(self, member: Member) -> bool:
         is_running = member.present and member.attached == member.sandbox and member.pod.is_running(member.container)

@@ -13,8 +13,10 @@ from collections.abc import Collection
 
 from splitbrain.harness.clusters.kubernetes.faults.restarts import explain_data_loss, get_container_id, get_container_spec, read_back_off
 from splitbrain.harness.clusters.kubernetes.pods import JsonObject, Pod
+from splitbrain.harness.core.events.base import Emit
+from splitbrain.harness.core.events.cluster import KubernetesReacted
+from splitbrain.harness.core.events.exits import DataDiscarded, ExitApart, ExitByOthers, UnexpectedExit
 from splitbrain.harness.core.masking import mask
-from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 
 MAX_MESSAGE_CHARS = 300
@@ -39,7 +41,7 @@ class PodReactions:
 
     def report(self, reason: str, says: str) -> None:
         """Record one reaction."""
-        self._emit("kubernetes", {"node": self._node, "reason": reason, "says": mask(" ".join(says.split()))[:MAX_MESSAGE_CHARS]})
+        self._emit(KubernetesReacted(self._node, reason, mask(" ".join(says.split()))[:MAX_MESSAGE_CHARS]))
 
     def note_event(self, pod: Pod, event: JsonObject) -> None:
         """Record one of Kubernetes' own events about the node's pod."""
@@ -76,7 +78,7 @@ class PodReactions:
         if self._has_data and (place := explain_data_loss(pod, self._container, deleted)):
             cause = "its pod was deleted" if deleted else "its container ended"
             says = f"Kubernetes discarded the data of {self._node} when {cause}, because it was in {place}"
-            self._emit("data-discarded", {"node": self._node, "says": says})
+            self._emit(DataDiscarded(self._node, says))
 
     def classify_exit(self, pod: Pod, state: JsonObject, last_output: Collection[str]) -> None:
         """Report the end of a container, unless a fault caused it. Call this once Kubernetes' events about it have had time to arrive."""
@@ -91,14 +93,15 @@ class PodReactions:
     def _report_exit(self, pod: Pod, state: JsonObject, container_id: str, last_output: Collection[str]) -> None:
         code = int(state.get("exitCode", -1))
         if cause := self._explain_stop(pod, container_id, code, str(state.get("reason", ""))):
-            self._emit("exit-by-others", {"node": self._node, "code": code, "says": f"Kubernetes stopped {self._node}: {cause}"})
+            self._emit(ExitByOthers(self._node, code, f"Kubernetes stopped {self._node}: {cause}"))
             return
         self.crashed = True
         how = f"with code {code}" + (", killed for exceeding its memory limit" if state.get("reason") == "OOMKilled" else "")
         says = f"{self._node} exited unexpectedly {how}" + "".join(
             f"; {LAST_OUTPUT_MARKER}{line[:MAX_MESSAGE_CHARS]}" for line in last_output
         )
-        self._emit("unexpected-exit" if self._has_data else "exit-apart", {"node": self._node, "code": code, "says": says})
+        kind = UnexpectedExit if self._has_data else ExitApart
+        self._emit(kind(self._node, code, says))
 
     def _explain_stop(self, pod: Pod, container_id: str, code: int, reason: str) -> str:
         """Return why Kubernetes ended the container, or "" if it ended by itself."""

@@ -50,7 +50,7 @@ def test_defect_that_the_target_saw_is_in_the_results(tmp_path):
 async def test_waived_durability_is_no_excuse_in_an_undisturbed_run(tmp_path, fields, event, warned):
     events, results = [{"time": 0, **event}], Results(1, "x", False, **{"coverage": {"faults": {}}, **fields})
     setup = set_up(Plan("opensearch", workload="register", target_options={"durability": "async"}))
-    await update_promise(setup, None, lambda kind, fields: events.append({"event": kind, "time": 0, **fields}))
+    await update_promise(setup, None, events.append)
     add_run_facts(results, Events(events), tmp_path)
     assert ["-o durability=request" in text for text in results.warnings] == [True] * warned
 

@@ -143,7 +143,7 @@ async def test_only_a_new_claim_triggers_the_schedule(tmp_path, answers, injecte
     await asyncio.wait_for(is_over.wait(), 10)
     watching.cancel()
     assert len(triggered) == changes
-    assert sb.Timeline(sb.History([]), events.seen).polls.has_promotion == bool(changes)
+    assert sb.Timeline(sb.History([]), events.log.for_users()).polls.has_promotion == bool(changes)
 
 
 @pytest.mark.parametrize(("read_s", "where"), [(4, ["replica"]), (6, [])])

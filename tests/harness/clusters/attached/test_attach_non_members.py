@@ -102,8 +102,8 @@ def test_container_exit_is_classified(ended, code, apart, known, kind):
     end = classify_exit(
         FakeEngine(*THREE_REDIS, ended), SimpleNamespace(may_have_killed=lambda node: False), node, code, "bye", apart, known
     )
-    assert (end.kind, end.finished) == (kind, kind == "job-finished")
-    assert end.says.startswith("n1 ") and (end.finished or end.says.endswith("last output: bye"))
+    assert end.tag == kind
+    assert end.says.startswith("n1 ") and (kind == "job-finished" or end.says.endswith("last output: bye"))
 
 
 def test_signal_from_a_finished_run_is_remembered(monkeypatch):

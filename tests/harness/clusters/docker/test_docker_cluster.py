@@ -74,7 +74,7 @@ async def test_nodes_answer_at_the_described_addresses(cluster):
     assert address == cluster.address(cluster.nodes[1]) and address.startswith(("198.18.", "198.19."))
     assert Path("/sys/class/net", place.bridges[network]).is_dir() or not Path("/sys/class/net/docker0").is_dir()
     shown = cluster.describe()
-    assert shown["endpoints"]["n2"] == f"container address {address}:{PORT}" and shown["mode"] == "made"
+    assert shown.endpoints["n2"] == f"container address {address}:{PORT}" and shown.mode == "made"
 
 
 async def test_data_address_and_log_survive_kill_and_start(cluster):

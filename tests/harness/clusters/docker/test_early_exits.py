@@ -8,6 +8,7 @@ import pytest
 from splitbrain.harness.clusters.backends import agent
 from splitbrain.harness.clusters.docker import followed_nodes
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
+from splitbrain.harness.core.events.exits import UnexpectedExit
 from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.core.protocols.target import Node
 
@@ -19,7 +20,7 @@ LIFETIME = 1000.0, 2000.0
 def cluster(tmp_path, monkeypatch):
     """A cluster whose only container has just exited."""
     monkeypatch.setattr(followed_nodes, "threading", Mock(Thread=lambda target, args, daemon: Mock(start=lambda: target(*args))))
-    monkeypatch.setattr(followed_nodes, "inspect_exit", Mock(return_value={"restarts": False}))
+    monkeypatch.setattr(followed_nodes, "inspect_exit", Mock(return_value=UnexpectedExit("n1", 1, restarts=False)))
     cluster = followed_nodes.FollowedNodes()
     cluster.run_id, cluster.nodes, cluster.spec = "abc123", [NODE], Mock(application=None, owner_pid=1)
     cluster._engine, cluster._exit_reports, cluster._emit_threadsafe = MagicMock(), Mock(), Mock()
@@ -40,7 +41,7 @@ def exit_after(cluster, line, logged_s=1999.0):
 
 def test_it_is_started_again_with_a_warning(cluster):
     assert exit_after(cluster, b"ERROR no quorum") == (False, True)
-    assert "it was alone" in cluster._emit_threadsafe.call_args.args[1]["says"]
+    assert "it was alone" in cluster._emit_threadsafe.call_args.args[0].says
 
 
 @pytest.mark.parametrize(("line", "logged_s"), [(b"panic", 1999.0), (b"no quorum", 1500.0)])
@@ -49,7 +50,7 @@ def test_another_exit_is_reported(cluster, line, logged_s):
 
 
 def test_a_restart_policy_is_left_to_do_its_job(cluster):
-    followed_nodes.inspect_exit.return_value = {"restarts": True}
+    followed_nodes.inspect_exit.return_value = UnexpectedExit("n1", 1, restarts=True)
     assert exit_after(cluster, b"no quorum") == (False, False)
 
 

@@ -210,7 +210,7 @@ def test_a_container_whose_last_start_is_about_to_fail_is_not_called_running(doc
     docker.end("db")
     docker.start("db")
     (change,) = baseline.describe_changes({"n1": False}, (), tmp_path)
-    assert "db is still down (it exited with code 1" in change["says"]
+    assert "db is still down (it exited with code 1" in change.says
 
 
 @pytest.mark.parametrize(("is_in_command", "running"), [(True, ["db", "app"]), (False, ["db"])])
@@ -227,11 +227,11 @@ def test_a_signal_from_outside_is_the_runs_only_during_a_command_of_its_schedule
 def test_an_application_that_shuts_down_cleanly_is_no_finished_job(docker, monkeypatch, ports, kind):
     monkeypatch.setattr(lasting_changes, "read_listening_ports", lambda engine, inspections: dict.fromkeys(inspections, ports))
     monkeypatch.setattr(exits, "_is_finished_job", lambda engine, name: True)
-    monkeypatch.setattr(followed_nodes, "inspect_exit", lambda *_: {})
+    monkeypatch.setattr(followed_nodes, "inspect_exit", lambda engine, container, closed_s, event: event)
     cluster = FollowedNodes()
     cluster.nodes, cluster.apart, cluster.spec = NODES, {"n2": "it runs no server"}, Mock(application=None)
     cluster._engine, cluster._baseline, cluster._exit_reports = docker, lasting_changes.Baseline(docker, NODES), Mock()
     cluster._nodes, cluster._other_runs = Mock(find_lifetime=lambda _: (0, 0)), Mock(may_have_killed=lambda _: False)
     cluster._on_exit("n2", 0, "")
-    assert cluster._exit_reports.report.call_args.args[0] == kind
+    assert cluster._exit_reports.report.call_args.args[0].tag == kind
     assert ("n2" in cluster.finished) is (kind == "job-finished")

@@ -62,7 +62,7 @@ def test_values_from_secrets_are_masked_whatever_their_names():
     assert list_secret_values({"env": [*declared, {"name": "MODE", "value": "cluster"}]}, env) == ["hunter22"]
     register_settings([Settings(declared=["hunter22"])])
     said, failed = [], {"type": "Warning", "reason": "Unhealthy", "message": "probe failed: AUTH hunter22"}
-    PodReactions("n1", "db", True, lambda kind, fields: said.append(fields["says"])).note_event(make_pod(), failed)
+    PodReactions("n1", "db", True, lambda event: said.append(event.says)).note_event(make_pod(), failed)
     assert said == ["n1: probe failed: AUTH ***"]
 
 
@@ -88,7 +88,7 @@ KILLING = {"reason": "Killing", "message": "failed liveness probe", "involvedObj
 )
 def test_only_a_services_own_exit_is_a_finding(container, state, event, ours, blamed):
     kinds, old = [], make_pod(**container)
-    reactions = PodReactions("n1", "db", True, lambda kind, fields: kinds.append(kind))
+    reactions = PodReactions("n1", "db", True, lambda event: kinds.append(event.tag))
     reactions.ended_by_us |= {"a"} if ours else set()
     if event:
         reactions.note_event(old, event)

@@ -22,7 +22,7 @@ class Sleeper(Target):
 
 async def overlap(folder):
     told = []
-    emit = lambda *event: told.append(event)
+    emit = lambda event: told.append(to_pair(event))
     spec = ClusterSpec(Sleeper({}), {}, [Node("n1", 0)], "races", folder / "logs", folder / "work", emit, print)
     cluster = LocalCluster(spec)
     await cluster.up()

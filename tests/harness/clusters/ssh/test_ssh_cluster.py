@@ -18,6 +18,7 @@ from splitbrain.harness.core.protocols.target import Node, Service
 from splitbrain.harness.store.events import read_events
 from testkit.harness.docker_target import Echo, query_node
 from testkit.harness.ssh_hosts import Hosts
+from testkit.harness.stored_events import to_pair
 from testkit.nemeses.link_talk import EchoServer
 from testkit.nemeses.link_talk import measure_link as measure
 from testkit.nemeses.tour import LASTING_FAULTS, RESTART_FAULTS, Tour
@@ -226,7 +227,7 @@ async def cluster(hosts, tmp_path_factory):
         f"t{os.getpid()}",
         tmp / "logs",
         tmp / "work",
-        lambda *e: events.append(e),
+        lambda event: events.append(to_pair(event)),
         print,
         ssh=Ssh((ALL,)),
     )
@@ -290,7 +291,7 @@ async def test_only_peers_and_the_controller_reach_a_service_even_if_its_firewal
 
 @in_loop
 async def test_nodes_run_as_login_user_without_shell_injection(cluster, hosts):
-    ways = cluster.describe()["endpoints"]
+    ways = cluster.describe().endpoints
     assert ways["n1"] == f"host address {hosts.addresses['n1']}:7000" and ways["n3"].startswith("through ssh 127.0.0.1:")
     assert {(await wait_for_state(cluster, node))["env"] for node in cluster.nodes} == {"$(hello) `'\""}
     evil = "a $(touch /tmp/pwned) `touch /tmp/pwned` ;' \" \\"

@@ -21,6 +21,7 @@ from splitbrain.harness.report.assessment.headline import write_headline
 from splitbrain.harness.run.preparation import startup, survey
 from splitbrain.harness.run.preparation.subject import record_subject
 from splitbrain.harness.store.results import Results
+from testkit.harness.stored_events import collect_by_tag
 from tests.harness.experiments.assessment import imitated_assessment
 from tests.harness.experiments.assessment.imitated_assessment import ALONE, BROKEN, COPY, HEALTHY, LOSS, RUNNING, read_results
 from tests.harness.gated_project import IN_MEMORY
@@ -56,7 +57,7 @@ def run_gaps(project, monkeypatch):
 
     def record_and_complete(run):
         events = {}
-        record_subject(run.decision, "", SimpleNamespace(emit=events.__setitem__))
+        record_subject(run.decision, "", SimpleNamespace(emit=collect_by_tag(events)))
         decisions.append(decide(doubt_gaps(SimpleNamespace(find_event=events.get))))
         return complete_run(run)
 

@@ -107,7 +107,7 @@ def run_drill(folder, api_fails, database_fails=during_failover, **settings):
 
     async def drive():
         events = EventLog(folder / "events.jsonl")
-        events.emit("nodes", describe_nodes(running))
+        events.emit(describe_nodes(running))
         application = Application(setup, running, events)
         application.record()
         await application.bring_up(folder)
@@ -115,7 +115,7 @@ def run_drill(folder, api_fails, database_fails=during_failover, **settings):
         workload = setup.make_workload(application.nodes, cluster.run_id)
         await FakeLoad(folder, plan, running, workload, events=events, application=application).drive()
         events.phase("end")
-        return events.seen
+        return events.log.for_users()
 
     events = virtual_time.run(drive)
     write_plan(plan, folder / "plan.toml")

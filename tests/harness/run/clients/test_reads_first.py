@@ -3,6 +3,7 @@
 import pytest
 
 from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.events.codec import encode_event
 from splitbrain.harness.core.generators.simulate import SECOND, simulate
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.run.clients.reads_first import MAX_HOLD_NS, ReadsFirst, WriteGate
@@ -34,7 +35,7 @@ def play(name, outages, has_gate=True):
 
     load = pace_load(workload, 200, 1)
     if has_gate:
-        load = ReadsFirst(WriteGate(workload.read_only, lambda _, fields: holds.append(fields)), load)
+        load = ReadsFirst(WriteGate(workload.read_only, lambda event: holds.append(encode_event(event))), load)
     polls = [(time, "poll", None) for time in range(0, 7 * SECOND, 20 * MS)]
     return simulate(gen.time_limit(6.4, load), complete, 6, facts=polls), holds
 

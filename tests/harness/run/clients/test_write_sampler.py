@@ -42,7 +42,7 @@ def make_sampler(tmp_path, replicas, is_blocking=False):
         return [ClientWorker(WORKLOAD, lambda node: Client(replicas[node]), node, is_blocking) for node in replicas]
 
     events = EventLog(tmp_path / "events.jsonl")
-    return WriteSampler(fill(WritePool("", True), (1, 2, 3)), make_workers, events, 10 if is_blocking else 0.3), events.seen
+    return WriteSampler(fill(WritePool("", True), (1, 2, 3)), make_workers, events, 10 if is_blocking else 0.3), events.log.for_users()
 
 
 def test_samples_are_bounded_have_old_and_recent_writes_and_spare_most_keys():
@@ -100,7 +100,7 @@ async def test_a_late_write_of_unknown_outcome_is_no_loss(tmp_path):
     pool.observe(Op(0, 0, 0, "info", "write", {"key": "k1", "value": 0}))
     worker = ClientWorker(RegisterWorkload(WORKLOAD.context), lambda node: Client({"k1": 0, "k2": 0, "k3": 3}), "n1")
     await WriteSampler(pool, lambda: [worker], events, 10).read_round(fill(pool, (1, 2, 3), "write").choose())
-    assert (events.seen[-1]["missing"], events.seen[-1]["present"]) == ([2], [3])
+    assert (events.log.for_users()[-1]["missing"], events.log.for_users()[-1]["present"]) == ([2], [3])
 
 
 async def test_a_node_that_stays_away_gets_one_sample_and_another_when_it_is_back(tmp_path, monkeypatch):

@@ -9,6 +9,8 @@ from unittest.mock import ANY, AsyncMock, MagicMock, call
 import pytest
 
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import Outcome
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
@@ -80,13 +82,13 @@ async def test_a_new_session_has_its_own_events_tokens_and_first_maintenance(wor
     for _ in range(2):
         await world.crash("maintenance", action="merge")
     assert world.steps.count("merge") == 3
-    world.events.seen += [{"event": "old"}] * 2
+    world.events.log = Events([Warned("old")] * 2)
     world.runner.open_session(tmp_path / "2.jsonl")
-    world.events.seen.append({"event": "new"})
+    world.events.log = Events([*world.events.log, Warned("new")])
     monkeypatch.setattr(crashing, "check_session", MagicMock(return_value=judge(False)))
     await world.crash("maintenance", "kill", action="merge")
     assert (world.steps.count("merge"), world.last_injection.token, world.runner.checking_s) == (5, "2-0", 1)
-    assert crashing.check_session.call_args.args[2] == [{"event": "new"}]
+    assert list(crashing.check_session.call_args.args[2]) == [Warned("new")]
 
 
 async def test_an_empty_system_is_formed_awaited_and_set_up(world, tmp_path):

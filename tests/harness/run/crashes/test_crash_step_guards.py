@@ -5,6 +5,12 @@ from unittest.mock import AsyncMock
 import pytest
 
 from splitbrain.harness.core.errors import SetupError, Unsupported
+from splitbrain.harness.core.events.codec import encode_event
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.exits import StartFailed
+from splitbrain.harness.core.events.faults import FaultRequest, FaultsRequested
+from splitbrain.harness.core.events.recovery import NotRecovered
+from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.protocols.fault import Outcome
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import Call
@@ -134,11 +140,11 @@ async def test_a_node_that_stays_down_is_checked_without_reads(world):
 
 async def test_a_node_that_stays_down_because_of_the_harness_is_no_finding(world):
     def fail_to_start(*arguments):
-        world.events.seen += [{"event": "start-failed", "says": "no mount"}, {"event": "other"}]
+        world.events.log = Events([*world.events.log, StartFailed("n1", "no mount"), Warned("other")])
         return ["n1"]
 
     world.starts, world.plane.traces.return_value = False, ["a disk is detached"]
-    world.events.seen.append({"event": "start-failed", "says": "an earlier one"})
+    world.events.log = Events([StartFailed("n1", "an earlier one")])
     crashing.await_recovery.side_effect = fail_to_start
     with pytest.raises(SetupError, match=r"a fault could not be undone: a disk is detached; no mount.\nhint: splitbrain doctor"):
         await world.crash("load", "kill")
@@ -236,7 +242,7 @@ async def test_only_a_required_fault_must_work(world):
         (False, "this cluster does not support it"),
     ]
     kill = {"possible": True, "why": "", "mechanism": "signal", "drawn": True}
-    world.events.emit.assert_called_once_with("faults", {"faults": {"kill": kill}})
+    world.events.emit.assert_called_once_with(FaultsRequested({"kill": FaultRequest(**kill)}))
     with pytest.raises(
         SetupError, match=r"power cannot be injected here: no loop. Nothing was tested.\nhint: be root; or sweep with --nemesis kill"
     ):
@@ -274,7 +280,8 @@ async def test_a_single_crash_has_one_more_restart_and_keeps_the_folder_only_of_
 
 async def test_a_single_crash_that_misses_its_point_or_is_not_healed_is_not_valid(world, repeat):
     world.is_hit, world.plane.traces.return_value = False, ["a", "b"]
-    world.events.seen.append(down := {"event": "not-recovered"})
+    down = encode_event(NotRecovered("n1", waited_s=5.0, says="it is down"))
+    world.events.log = Events([down])
     world.runner.open_session = lambda path: None
     lost, healed = await repeat()
     assert lost == ["kill before fsync of `log` was not tested: it never came"]

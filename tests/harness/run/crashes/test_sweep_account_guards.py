@@ -15,6 +15,7 @@ from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.crashes import Finding, SweepResult
 from splitbrain.harness.store.kinds import CRASH_SWEEP, SWEEP_FILE
 from splitbrain.harness.store.results import Results
+from testkit.harness.stored_events import to_pair
 
 
 async def inject(case, earlier):
@@ -27,7 +28,7 @@ def make_cases(*faults, optional=False):
 
 async def test_progress_counts_an_optional_case_only_once_it_is_begun():
     events = []
-    sweep = Sweep(lambda kind, fields: events.append((kind, fields)))
+    sweep = Sweep(lambda event: events.append(to_pair(event)))
     sweep.add([*make_cases("kill", "cut"), *make_cases("tear", optional=True)])
     await sweep.run(inject, lambda case: True)
     steps = [(0, 0, "learning the points"), (0, 2, "kill: point 0"), (1, 2, "cut: point 1"), (2, 3, "tear: point 0"), (3, 3, "finishing")]

@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock, MagicMock, call
 import pytest
 from msgspec.structs import replace
 
+from splitbrain.harness.core.events.run import SweepProgress
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.verdict import Reason
@@ -30,7 +31,7 @@ async def test_the_planner_gets_the_seed_and_knows_whether_there_are_peers(runne
         make_cluster(runner)
     await campaign.Campaign(runner, settings := SweepSettings(("kill",), 60)).run()
     assert campaign.Planner.call_args.args[1:] == (settings, runner.watch, 1, has_peers)
-    assert runner.events.emit.call_args == call("progress", {"done": 0, "total": 0, "says": "finishing"})
+    assert runner.events.emit.call_args == call(SweepProgress(done=0, total=0, says="finishing"))
     assert (capsys.readouterr().err, runner.read_log().notes) == ("learned 0 points; 0 crashes to try at first\n", ["a note"])
 
 

@@ -6,8 +6,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.events.cluster import Change
-from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED
+from splitbrain.harness.core.events.cluster import Basis, Change, NodeChanged
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.run.load.clients import Clients
 from splitbrain.harness.run.load.node_changes import NodeChanges
@@ -75,7 +74,7 @@ def test_clients_with_sessions_stay_with_their_nodes():
     world = make_world("sequential")
     world.clients.move_to(["n2", "n3"])
     assert list_nodes(world.clients) == ["n1", "n2", "n1", "n2"]
-    assert world.events.emit.call_args.args[0] == "untested"
+    assert world.events.emit.call_args.args[0].tag == "untested"
 
 
 def test_faults_final_reads_and_clients_leave_a_node_that_was_removed():
@@ -83,6 +82,6 @@ def test_faults_final_reads_and_clients_leave_a_node_that_was_removed():
     view, changes = worker.view, NodeChanges(world.running, world.events, final, world.clients)
     changes.add_fault_workers([worker])
     del world.running.cluster.nodes[0]
-    changes.follower.on_event({"event": NODE_CHANGED, "change": Change.REMOVED, "node": "n1"})
+    changes.follower.on_event(NodeChanged("n1", Change.REMOVED, Basis.API, took_s=0.0, says=""))
     assert list(view._replace.call_args.kwargs["nodes"]) == ["n2", "n3"]
     assert final.follow_nodes.called and list_nodes(world.clients) == ["n2", "n3", "n2", "n3"]

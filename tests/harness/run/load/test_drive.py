@@ -88,8 +88,8 @@ def drive(folder, heals, stop_when=None, up=True, **options):
         await load.drive()
         if watch is not None:
             await watch
-        final = next(event["time"] for event in events.seen if event.get("phase") == "final")
-        return plane, read_history(folder / "history.jsonl").ops, events.seen, (events.origin_ns + final) / 1e9
+        final = next(event["time"] for event in events.log.for_users() if event.get("phase") == "final")
+        return plane, read_history(folder / "history.jsonl").ops, events.log.for_users(), (events.origin_ns + final) / 1e9
 
     return asyncio.run(drive_run())
 

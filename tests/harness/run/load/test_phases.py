@@ -4,8 +4,9 @@ import asyncio
 
 import pytest
 
+from splitbrain.harness.core.events.faults import TracerLost
+from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
-from splitbrain.harness.core.protocols.points import TRACER_LOST
 from splitbrain.harness.run.load.phases import LoadStop, Phases
 from splitbrain.harness.run.recovery.heal_worker import AWAIT_RECOVERY, HEAL_ALL
 from splitbrain.harness.store.events import EventLog
@@ -23,14 +24,14 @@ def make_stop(events, phase, is_single_failure=False):
 
 
 def count_caps(events):
-    return sum(event["event"] == "capped" for event in events.seen)
+    return sum(event["event"] == "capped" for event in events.log.for_users())
 
 
 def test_a_timer_that_comes_late_cannot_go_back_to_the_fault_phase(events):
     phases = Phases(events)
     for phase in ("healthy", "heal", "fault", "heal"):
         phases.enter(phase)
-    assert [event["phase"] for event in events.seen if event["event"] == "phase"] == ["healthy", "heal"]
+    assert [event["phase"] for event in events.log.for_users() if event["event"] == "phase"] == ["healthy", "heal"]
 
 
 def test_only_the_final_heal_moves_the_phases_on(events):
@@ -63,7 +64,7 @@ async def test_the_cap_on_traffic_ends_the_load_in_any_phase(events, phase, caps
 
 def test_the_load_ends_with_the_tracer(events):
     stop = make_stop(events, "fault")
-    stop.on_event({"event": "warning"})
+    stop.on_event(Warned(""))
     assert not stop.event.is_set()
-    stop.on_event({"event": TRACER_LOST})
+    stop.on_event(TracerLost(""))
     assert stop.event.is_set()

@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.run.load.phases import Phases
@@ -56,7 +57,10 @@ def make_recovery(world, down):
     )
 
 
-@pytest.mark.parametrize(("down", "is_loading", "awaits_clients"), [([], True, True), ([], False, False), ([{"node": "n1"}], True, False)])
+@pytest.mark.parametrize(
+    ("down", "is_loading", "awaits_clients"),
+    [([], True, True), ([], False, False), ([NotRecovered("n1", waited_s=5.0, says="")], True, False)],
+)
 async def test_clients_are_awaited_only_if_they_can_recover(world, down, is_loading, awaits_clients):
     world.phases.is_loading = is_loading
     assert await make_recovery(world, down).wait() == down

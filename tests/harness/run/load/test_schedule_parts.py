@@ -9,7 +9,7 @@ import pytest
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.core.protocols.schedule import EPISODES_EVENT, SERVED
+from splitbrain.harness.core.protocols.schedule import SERVED
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.run.load.episodes import Episodes
 from splitbrain.harness.run.load.facts import FactWatchers
@@ -85,7 +85,7 @@ async def test_a_broken_node_ends_episodes_but_no_other_schedule(player, calls):
         await asyncio.sleep(0)
         episodes.report_broken_node("n1 is broken")
     assert [name for name, *_ in world.mock_calls] == calls
-    assert player is None or world.events.emit.call_args.args[0] == EPISODES_EVENT
+    assert player is None or world.events.emit.call_args.args == (player.summarize.return_value,)
 
 
 async def test_episodes_that_broke_off_are_not_recorded_as_played():

@@ -22,6 +22,7 @@ from splitbrain.targets.redis import Redis
 from splitbrain.targets.redis import fixes as redis
 from testkit.harness.copies import write_compose
 from testkit.harness.described_containers import describe, survey
+from testkit.harness.stored_events import to_pair
 from tests.harness.run.overrides.made_up_parts import OFFICIAL, go_without_compose, install, is_locked, make_part, read_fix, write
 
 CAREFUL = Change("postgres", ("full_page_writes=on",), "Another caution")
@@ -277,7 +278,7 @@ async def test_no_container_is_replaced_whose_data_is_named_after_its_generated_
         (system,) = await survey(msgspec.structs.replace(describe("redis-server *:6379"), **facts))
         log = Mock()
         record_subject(Mock(system=system, facts=Mock(absent_members=[])), "", log)
-        name, fields = log.emit.call_args.args
+        name, fields = to_pair(*log.emit.call_args.args)
         return make_part(services=[service], folder=folder, events=[{"event": name, **fields}])
 
     part, other = await make_surveyed_part("db", "run"), await make_surveyed_part("untouched", "other")

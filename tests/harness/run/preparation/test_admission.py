@@ -337,7 +337,7 @@ def test_configuration_is_called_existing_only_if_the_run_attached_and_replaced_
 def test_shipped_schedules_late_line_is_not_reported_by_its_number():
     def list_notes(time_limit_s, *lines):
         driver = make_driver(nemesis=[], schedule="by-url", interval_s=10, seed=1, failover_s=1, time_limit_s=time_limit_s, nodes=["n1"])
-        return {each["says"] for each in driver.idle([Op(0, 0, "nemesis:0", "invoke", "f", {"line": line}) for line in lines])}
+        return {each.says for each in driver.idle([Op(0, 0, "nemesis:0", "invoke", "f", {"line": line}) for line in lines])}
 
     assert list_notes(6, 0, 1, 2) == set() and list_notes(1, 0, 1) == {"the fault clients did not fit into --time-limit 1"}
 

@@ -11,10 +11,13 @@ from splitbrain.harness.cli.commands import look_command, run_command
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core import defaults, fault_gate, registry
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.events.codec import decode_event
+from splitbrain.harness.core.events.faults import EpisodeBegan
+from splitbrain.harness.core.events.load import WritesSampled
 from splitbrain.harness.core.events.run import EarlyViolation
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
 from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EPISODES_EVENT, ScheduleCluster, ScheduleRequest
-from splitbrain.harness.core.write_samples import SAMPLE_EVENT
+from splitbrain.harness.core.write_samples import WriteSample
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.run.progress import early_end
 from splitbrain.harness.run.progress.episode_round import shows_lost_write
@@ -153,7 +156,7 @@ def test_the_faults_end_when_each_episode_was_played_and_the_progress_is_shown(p
     assert summary["played"] == EPISODES and 6 < seconds < 10
     view = LiveView(Plan("plain"), text_only=True)
     for event in events:
-        view.on_event(event)
+        view.on_event(decode_event(event))
     assert "3 of 3" in capsys.readouterr().out
 
 
@@ -171,13 +174,13 @@ def test_the_episode_in_which_a_violation_is_confirmed_is_completed_and_is_the_l
 
 @pytest.mark.parametrize(("missing", "is_complete", "is_lost"), [([2], True, True), ([2], False, False), ([4], True, False)])
 def test_a_sample_ends_the_round_only_if_lag_cannot_explain_it(missing, is_complete, is_lost):
-    assert shows_lost_write({"event": SAMPLE_EVENT, "present": [1, 3], "missing": missing, "is_complete": is_complete}) is is_lost
+    assert shows_lost_write(WritesSampled(WriteSample(0, 0, [1, 3], missing, is_complete))) is is_lost
 
 
 @pytest.mark.slow
 def test_a_valid_verdict_explains_a_round_that_ended_at_an_unconfirmed_loss(play_round, monkeypatch, tmp_path):
     monkeypatch.setattr(WithoutPrimary, "passive_reads", True)
-    monkeypatch.setattr(early_end, "shows_lost_write", lambda event: event["event"] == EPISODE_EVENT)
+    monkeypatch.setattr(early_end, "shows_lost_write", lambda event: isinstance(event, EpisodeBegan))
     _, summary, _ = play_round(300)
     assert summary["played"] == EPISODES[:1] and 10 <= summary["needed_s"] < 300
     stored = SimulatedRun().inject("pause", 5, 7, nodes=["n3"], episode="first").add_load(lambda *_: None)

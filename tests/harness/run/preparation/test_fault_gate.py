@@ -97,7 +97,7 @@ def test_every_fault_in_every_way(project, capsys, fault, ask, again):
         assert fault in project.injected and f"warning: {fault} " in said
     else:
         assert fault not in project.injected and fault in said
-        assert project.driver.possible(MECHANISMS)[fault]["withheld"]
+        assert project.driver.possible(MECHANISMS)[fault].withheld
 
 
 @pytest.mark.parametrize("options", [{"nemesis": ["default"]}, {"nemesis": ["all"]}, {"schedule": "default"}, {"schedule": "mix"}])

@@ -4,6 +4,7 @@ import contextlib
 from pathlib import Path
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 import tomli_w
 
@@ -24,6 +25,7 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import SCHEMA_VERSION, Results
 from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.targets.etcd import Etcd
+from testkit.harness.stored_events import collect_by_tag
 from tests.checkers.coverage_runs import S, check_coverage, log_with_enough_ops
 from tests.harness.gated_project import MECHANISMS, NODES, by_bare_run, by_line, by_mix, imitate_project, line, replay, replay_plan
 
@@ -49,7 +51,7 @@ def check_last_run(project, **context):
     log = log_with_enough_ops()
     for fault in project.injected:
         log.fault(fault, 16 * S, 18 * S)
-    return check_coverage(log, faults=project.driver.possible(MECHANISMS), **context)
+    return check_coverage(log, faults=msgspec.to_builtins(project.driver.possible(MECHANISMS)), **context)
 
 
 def summarize(coverage):
@@ -152,7 +154,7 @@ def test_a_withheld_fault_is_in_the_verdict_but_is_not_required(project):
 def test_a_dangerous_fault_that_was_injected_is_in_the_events_and_the_verdict(project):
     by_line(project, "kill")
     events = {}
-    announce_decisions(project.driver, SimpleNamespace(emit=events.__setitem__))
+    announce_decisions(project.driver, SimpleNamespace(emit=collect_by_tag(events)))
     assert "kill" in events["warning"]["says"]
     assert "kill" in summarize(check_last_run(project))["your data"]
 

@@ -36,6 +36,7 @@ from splitbrain.harness.run.preparation.survey import ProjectReport, SystemRepor
 from splitbrain.harness.store.plan import Plan, read_plan
 from splitbrain.harness.store.provenance import store_plan
 from splitbrain.targets.etcd import Etcd
+from testkit.harness.stored_events import collect_by_tag
 from tests.harness.gated_project import IN_MEMORY, NODES, SYSTEM_FILE, imitate_project
 from tests.harness.prepared import open_series
 
@@ -308,7 +309,7 @@ def test_a_plan_file_does_not_take_a_measured_failover_time(project):
 def test_a_run_records_the_members_that_it_does_not_test():
     plan, events = Plan("etcd", compose="shop"), {}
     system = SystemReport("etcd", "etcd", [], absent_members=["etcd4"])
-    record_subject(decide(Request(plan), facts.Facts(plan, ProjectReport([system], {}))), "", SimpleNamespace(emit=events.__setitem__))
+    record_subject(decide(Request(plan), facts.Facts(plan, ProjectReport([system], {}))), "", SimpleNamespace(emit=collect_by_tag(events)))
     assert "etcd4" in events["warning"]["says"]
 
 

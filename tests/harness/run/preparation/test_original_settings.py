@@ -204,7 +204,7 @@ def test_a_live_setting_is_missing_unless_the_user_has_changed_it(own, is_stored
 def test_a_run_on_a_copy_that_lacks_settings_is_unknown(missing, valid):
     events = []
     attach = SimpleNamespace(copy=Copy("1", "sb-1", "compose.json", missing_settings=missing))
-    emit_origin(None, SimpleNamespace(attach=attach, emit=lambda event, fields: events.append({"event": event, **fields})), "db")
+    emit_origin(None, SimpleNamespace(attach=attach, emit=events.append), "db")
     decision = decide(doubt_missing_settings(SimpleNamespace(events=Events(events))))
     assert doubt_missing_settings in RULES and decision.valid == valid
     assert [doubt.reason.hint for doubt in decision.doubts] == [each.hint for each in missing]

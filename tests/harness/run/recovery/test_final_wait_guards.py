@@ -13,6 +13,7 @@ from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.run.recovery import final_phase, final_wait
 from splitbrain.harness.run.recovery.final_wait import FinalAnswers, repeat_final_reads, wait_until_in_sync, wait_until_replicas_equal
+from testkit.harness.stored_events import collect_by_tag
 
 NODES = [SimpleNamespace(node=SimpleNamespace(name=name)) for name in ("n1", "n2")]
 
@@ -166,7 +167,9 @@ def finish(monkeypatch):
         context = SimpleNamespace(nodes=["n1", "n2", "n3"], prefix="", concurrency=2, consistency=consistency)
         workload = SimpleNamespace(context=context, read_only=frozenset({"read"}), final=lambda: [{"f": "read"}], grows=True)
         plan = SimpleNamespace(final_wait=limit_s, full_final_wait=False, urls=urls)
-        phase = final_phase.FinalPhase(plan, running, workload, SimpleNamespace(emit=events.__setitem__, now=int), print, asyncio.Event())
+        phase = final_phase.FinalPhase(
+            plan, running, workload, SimpleNamespace(emit=collect_by_tag(events), now=int), print, asyncio.Event()
+        )
         interpreter = MagicMock(run=AsyncMock(side_effect=lambda reads, limit_s, stop: [read(phase, node, node) for node in ("n1", "n2")]))
         phase.start()
         await phase.await_replicas(frozenset({"n3"}))

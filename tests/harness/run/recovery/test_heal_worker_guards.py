@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from splitbrain.harness.core.errors import LostError, SetupError
+from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN
 from splitbrain.harness.run.recovery import heal_worker
@@ -44,12 +45,13 @@ def test_a_new_worker_has_both_ops_before_it_and_time_for_the_nodes_to_become_re
 async def test_faults_are_lifted_once_and_only_the_second_op_waits_for_the_nodes(monkeypatch, left, type_, result, error):
     monkeypatch.setattr(heal_worker, "clock", SimpleNamespace(monotonic=lambda: 12.5))
     evidence = {"healed": not left, "left": left, "tokens": {"4": {"exercised": True}}}
-    worker = make_worker(dict(evidence), [{"node": "n2"}])
+    down = {"node": "n2", "waited_s": 5.0, "says": "it is down"}
+    worker = make_worker(dict(evidence), [NotRecovered(**down)])
     healed = await worker.invoke(invoke(HEAL))
     assert (worker.list_remaining_ops(), worker.healed_s, worker.recover.called) == ([WAIT], None, False)
     waited = await worker.invoke(invoke(WAIT))
     assert healed == complete(HEAL, type_, error, result=result, evidence=evidence)
-    assert waited == complete(WAIT, type_, error, result=result, evidence=evidence | {"tokens": {}}, not_recovered=[{"node": "n2"}])
+    assert waited == complete(WAIT, type_, error, result=result, evidence=evidence | {"tokens": {}}, not_recovered=[down])
     assert (worker.list_remaining_ops(), worker.healed_s, worker.unrecovered, worker.lost) == ([], 12.5, {"n2"}, None)
     worker.plane.heal.assert_awaited_once_with(closing=True)
 

@@ -5,6 +5,7 @@ import math
 import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.events.collection import Events
 from tests.harness.lagging_database import PlainTarget
 from tests.harness.late_system import PARTITION, Backlog, Client, Run
 
@@ -142,7 +143,7 @@ def test_registers_that_still_catch_up_are_not_counted_as_lost(tmp_path):
 def test_a_run_that_is_killed_during_the_wait_has_lost_nothing(tmp_path, workload):
     run = Run(tmp_path, workload, hold_back(math.inf), final_wait=10)
     assert run.check().valid is False
-    run.events.seen[:] = [event for event in run.events.seen if event["time"] < 10e9]
+    run.events.log = Events(event for event in run.events.log if event.time < 10e9)
     verdict = run.check()
     assert (verdict.valid, verdict.at_end[0].on_no_node) == ("unknown", 0)
 

@@ -8,6 +8,7 @@ import pytest
 
 from splitbrain.harness.core import readiness
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.protocols.cluster import Status
 from splitbrain.harness.core.protocols.target import Node
 from testkit import virtual_time
@@ -31,7 +32,7 @@ def test_stuck_probe_does_not_hide_recovery(back_s, slowdown, timeout_s, lost, m
                 await asyncio.Event().wait()  # this probe never returns
 
         target = SimpleNamespace(options={}, opt={"ready_timeout": timeout_s}, ready=ready)
-        events = SimpleNamespace(emit=lambda kind, fields: kind == "not-recovered" and reported.append(fields["node"]))
+        events = SimpleNamespace(emit=lambda event: isinstance(event, NotRecovered) and reported.append(event.node))
         await readiness.await_recovery(target, SimpleNamespace(nodes=[node]), lambda name: SimpleNamespace(node=node), events)
 
     virtual_time.run(heal)

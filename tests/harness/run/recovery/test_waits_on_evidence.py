@@ -123,4 +123,4 @@ def test_recovery_is_given_up_once_most_nodes_have_exited_for_good(monkeypatch, 
         accesses = {node.name: SimpleNamespace(node=node) for node in NODES}
         return await await_recovery(target, cluster, accesses.get, SimpleNamespace(emit=print), grace_s=5)
 
-    assert [each["waited_s"] for each in virtual_time.run(recover)] == pytest.approx([waited_s] * 3, abs=1)
+    assert [each.waited_s for each in virtual_time.run(recover)] == pytest.approx([waited_s] * 3, abs=1)

@@ -12,6 +12,8 @@ import pytest
 from splitbrain import Container, Instance, Node
 from splitbrain.harness.check.timeline.intervals import fault_intervals
 from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.events.exits import MayExit, UnexpectedExit
+from splitbrain.harness.core.events.run import Overloaded
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.run.workers.attached_load import is_any_server_full
 from tests.harness.failing_over import PartitioningBackend
@@ -80,7 +82,7 @@ async def report_overload(run):
     while True:
         since = run.events.now()
         await asyncio.sleep(4)
-        run.events.emit("overloaded", {"since": since, "lacks": "CPU"})
+        run.events.emit(Overloaded(since, lacks="CPU"))
 
 
 @pytest.mark.parametrize(("line", "limit_s"), [(NOT_EMPTY, 22), ("ERROR: the cluster id is wrong", 42)])
@@ -179,9 +181,9 @@ def test_a_schedule_ends_once_the_cluster_is_dead(tmp_path, absent, is_excused, 
         await asyncio.sleep(1.5)
         run.cluster.status = AsyncMock(return_value=SimpleNamespace(running=False, exit_code=1))
         if is_excused:
-            run.events.emit("may-exit", {"token": "full disk", "nodes": absent.split(), "for_good": False})
+            run.events.emit(MayExit(token="full disk", nodes=absent.split(), for_good=False))
         for node in absent.split():
-            run.events.emit("unexpected-exit", {"node": node, "code": 1})
+            run.events.emit(UnexpectedExit(node, code=1))
 
     run = run_with_absence(tmp_path, [], absent=absent.split(), then=exit_nodes, faults=MANY_CUTS, time_limit=25.0)
     assert (run.took_s < 20) is is_ended

@@ -41,7 +41,7 @@ async def poll(target, folder, times):
         await sampler.poll()
     await sampler.close()
     events.close()
-    return read_statuses(folder).records, [event["says"] for event in events.seen if event["event"] == "hook-failed"]
+    return read_statuses(folder).records, [event["says"] for event in events.log.for_users() if event["event"] == "hook-failed"]
 
 
 async def test_a_node_that_is_down_for_a_while_is_no_problem(tmp_path):

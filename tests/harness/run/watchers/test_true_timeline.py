@@ -10,6 +10,7 @@ from splitbrain.harness.check.timeline.impacts import read_impact
 from splitbrain.harness.check.timeline.intervals import FaultInterval, describe_fault_clause, fault_intervals, name_fault
 from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.check.timeline.primary_terms import find_primary_terms
+from splitbrain.harness.core.events.codec import encode_event
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import Running, View
@@ -95,8 +96,8 @@ class Polled:
         self.events, self.active, self.now = [], ActiveFaults(), 0
         self.claims = PrimaryClaims(self, self.active, shards)
 
-    def emit(self, event, fields):
-        self.events.append({"event": event, **fields})
+    def emit(self, event):
+        self.events.append(encode_event(event))
 
     def see(self, *polls):
         for nodes in polls:
@@ -171,7 +172,7 @@ async def test_poll_that_hangs_on_a_dead_node_does_not_postdate_the_new_primary(
     watcher = primary_watcher.PrimaryWatcher(running, events, Polled().inject("kill", {"nodes": ["n1"]}).active)
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(watcher.watch(0.25), 1.9)
-    [(node, start_s, _)] = list_terms(events.seen)
+    [(node, start_s, _)] = list_terms(events.log.for_users())
     assert node == "n2" and start_s < 0.9
 
 
