@@ -30,7 +30,7 @@ from validation import TOP, Validation, read_int_option, select_cases
 from splitbrain.harness.core.events.cluster import Nodes
 from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.failures import list_failure_names
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
 ROW_FIELDS = ("service", "failure", "valid", "lost", "loss_s", "writes_down_s", "recovered_s")
@@ -122,13 +122,13 @@ def _take_line(lines: list[tuple[float, str]], text: str) -> float | None:
 
 
 def _read_phase(part: Path) -> str:
-    latest = load_events(part / "events.jsonl").last(PhaseBegan)
+    latest = read_events(part / "events.jsonl").last(PhaseBegan)
     return latest.phase if latest else ""
 
 
 def _read_project(part: Path) -> str:
     """Return the Compose project of a row's copy, with which the names of its containers begin."""
-    nodes = load_events(part / "events.jsonl").first(Nodes) or Nodes([])
+    nodes = read_events(part / "events.jsonl").first(Nodes) or Nodes([])
     match = re.match(r"sb-[0-9a-f]+", nodes.labels.get("n1", ""))
     return match[0] if match else ""
 

@@ -23,7 +23,7 @@ from typing import Any
 
 from validation import Validation, read_int_option, run_splitbrain, select_cases
 
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 
 SINGLE_MEMBER = "etcd --nodes 1 --schedule bench/schedules/etcd-14370.toml --time-limit 7"
 THREE_MEMBERS = "etcd -o log_level=debug --schedule kill-during-apply --time-limit 9"
@@ -87,7 +87,7 @@ def measure_throughput(system: str, record: str, seed: int) -> tuple[float, floa
             path = Path(results["path"], name)
             return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
 
-        start = load_events(Path(results["path"], "events.jsonl")).phase_starts["fault"]
+        start = read_events(Path(results["path"], "events.jsonl")).phase_starts["fault"]
         writes = [op for op in read("history.jsonl") if op.get("type") == "ok"]
         rates = [sum(0 <= each["time"] - start < LOAD_S * 1e9 for each in rows) / LOAD_S for rows in (writes, read("calls.jsonl"))]
         return rates[0], rates[1]

@@ -27,7 +27,7 @@ from failover_probe import Attempt, measure_outage, run_probes
 from validation import TOP, Validation, run_splitbrain, select_cases
 
 from splitbrain.harness.core.events.run import PhaseBegan
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 
 sys.path.append(str(TOP))
 
@@ -116,7 +116,7 @@ def compare_run(case: Case, folder: Path) -> dict[str, Any]:
 
 def read_times(folder: Path) -> tuple[float, float]:
     """Return when the run began, and when the last operation of its load ended, as Unix times."""
-    events = load_events(folder / "events.jsonl")
+    events = read_events(folder / "events.jsonl")
     origin_ns = events.wall_origin_ns
     assert origin_ns is not None
     final_ns = next(event.time for event in events.select(PhaseBegan) if event.phase in ("final", "down"))

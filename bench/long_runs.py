@@ -24,7 +24,7 @@ from typing import Any
 
 from validation import TOP, Validation
 
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 
 HEALTHY_S, MAX_VERDICT_S, SAMPLE_INTERVAL_S, PRIORITY = 2, 30, 5.0, -10
 MEMORY_CHECKPOINTS = (0.1, 0.5, 1.0)  # fractions of the load time: after 1, 5 and 10 minutes
@@ -90,7 +90,7 @@ def run(line: str, minutes: float) -> dict[str, Any]:
 def _is_healing(since: float) -> bool:
     """Return whether the run that started at `since` has finished its load."""
     events = TOP / "store" / "latest" / "events.jsonl"
-    return events.is_file() and events.stat().st_mtime > since and "heal" in load_events(events).phase_starts
+    return events.is_file() and events.stat().st_mtime > since and "heal" in read_events(events).phase_starts
 
 
 def find_harness_pids(pid: int) -> set[int]:
@@ -124,7 +124,7 @@ def _read_pss_kb(pid: int) -> int:
 
 def _read_phase_times(path: Path) -> tuple[float, float]:
     """Return the wall-clock times at which the load and the heal phase began."""
-    events = load_events(path)
+    events = read_events(path)
     origin_ns, starts = events.wall_origin_ns, events.phase_starts
     assert origin_ns is not None
     return (origin_ns + starts["healthy"]) / 1e9, (origin_ns + starts["heal"]) / 1e9

@@ -19,7 +19,7 @@ from evidence_blocks import Row
 from validation import Validation, read_int_option, run_splitbrain, select_cases
 
 from splitbrain.harness.core.events.faults import Places
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 
 SYSTEMS = ("etcd", "postgres")
 LOAD_S = 8
@@ -33,7 +33,7 @@ def read_json_lines(path: Path) -> list[Row]:
 
 def read_latencies_ms(run: Path) -> list[float]:
     """Return the latencies of the requests that succeeded after the warm-up, and before the final reads."""
-    begin = load_events(run / "events.jsonl").phase_starts["fault"]
+    begin = read_events(run / "events.jsonl").phase_starts["fault"]
     invoked, latencies = {}, []
     for op in read_json_lines(run / "history.jsonl")[1:]:
         if op["type"] == "invoke":
@@ -51,7 +51,7 @@ def measure_run(system: str, mode: str, seed: int) -> Row:
         if code not in (0, 2):  # UNKNOWN is expected, since no fault happens
             sys.exit(output)
         run = Path(store, "latest")
-        saw_calls = any(places.seen for places in load_events(run / "events.jsonl").select(Places))
+        saw_calls = any(places.seen for places in read_events(run / "events.jsonl").select(Places))
         if saw_calls != (mode == "traced"):
             sys.exit(f"{output}\nthis run was not {mode}")
         latencies = read_latencies_ms(run)

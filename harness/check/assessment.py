@@ -28,7 +28,7 @@ from splitbrain.harness.core.rulings import Decision, Doubt, Ruling, Waiver, ass
 from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly, Reason
 from splitbrain.harness.store.assessed_rows import Assessed, AssessedRow
 from splitbrain.harness.store.assessment import EPISODES, AssessmentRecord, Part, locate_part, read_assessment
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import is_regular_file
 from splitbrain.harness.store.results import Results, note_failed_explanation
 
@@ -238,7 +238,7 @@ def _join_overloads(results: Results, folder: Path, rows: Sequence[AssessedRow])
     overloaded = []
     for row in rows:
         run = locate_part(folder, row.part)
-        if run is not None and (own := describe_overload(load_events(run / "events.jsonl"))):
+        if run is not None and (own := describe_overload(read_events(run / "events.jsonl"))):
             results.warnings = [warning for warning in results.warnings if warning not in own]
             overloaded.append(row.failure)
     if overloaded:

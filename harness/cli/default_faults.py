@@ -12,7 +12,7 @@ from splitbrain.harness.core.events.faults import EpisodeBegan
 from splitbrain.harness.core.failures import list_failure_names
 from splitbrain.harness.core.protocols.points import PLACES
 from splitbrain.harness.core.registry import is_registered, list_registered
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan
 
 
@@ -59,7 +59,7 @@ def adopt_round_length(plan: Plan, folder: Path) -> None:
     """If the run in this folder was measured in episodes, set the time limit to what they took, so that its recorded faults fit."""
     if not plan.is_measured_in_episodes:
         return
-    events = load_events(folder / "events.jsonl")
+    events = read_events(folder / "events.jsonl")
     begins = events.phase_starts
     if "fault" not in begins or not events.has(EpisodeBegan):
         return

@@ -6,10 +6,10 @@ all that faults need. The plan names the first as its target, and the second in 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.core.events.collection import AnyEvents, Events
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.load import Behind
 
 PROBE_KEY = "probe"  # follows the run's prefix in what is written directly to the database
@@ -17,8 +17,6 @@ DATABASE_OPTION, OPTION_PREFIX = "database", "database."
 AUTO, NONE = "auto", "none"
 SHARED_OPTIONS = ("T", "ready_timeout")
 
-BEHIND_EVENT = "behind"  # {"application": its name, "database": the system's name, "nodes": the application's, "proxies": programs}
-PROBED_EVENT = "database-probed"  # {"probes": [[start, end, whether the write succeeded], ...]}
 PROBE_CONNECTIONS = 8  # the most that the probe opens, while its writes hang
 
 
@@ -53,13 +51,7 @@ def qualify_options(hint: str) -> str:
     return hint
 
 
-def find_behind_event(events: Iterable[Mapping[str, Any]]) -> Mapping[str, Any]:
-    """Return the event that describes the application and its database, or {} in any other run."""
-    return next((event for event in events if event.get("event") == BEHIND_EVENT), {})
-
-
-def list_application_nodes(events: AnyEvents) -> list[str]:
+def list_application_nodes(events: Events) -> list[str]:
     """Return the nodes of the application in front of the run's database, or [] in any other run."""
-    events = Events.of(events)
     behind = events.first(Behind)
     return list(behind.nodes) if behind else []

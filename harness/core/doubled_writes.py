@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Protocol, runtime_checkable
 
-DOUBLES_COUNTED_EVENT = "doubles-counted"  # the final reads would have shown each doubled write
-
 
 @runtime_checkable
 class MayDoubleWrites(Protocol):

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import msgspec
 
 from splitbrain.harness.core.events.cluster import Nodes
-from splitbrain.harness.core.events.collection import AnyEvents, Events
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.projects import Backing, ProjectDown, ServiceStorage
 from splitbrain.harness.core.events.subject import Subject
 from splitbrain.harness.core.verdict import AtEnd
@@ -57,9 +57,8 @@ class Erasure(NamedTuple):
         return bool(self.holders) and all(name in self.left_behind or _is_emptied(self.services[name]) for name in self.holders)
 
 
-def read_erasure(events: AnyEvents) -> Erasure | None:
+def read_erasure(events: Events) -> Erasure | None:
     """Return what the run's first `down` has done, or None if it had none."""
-    events = Events.of(events)
     down = events.first(ProjectDown)
     if down is None:
         return None

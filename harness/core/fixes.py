@@ -8,7 +8,6 @@ import msgspec
 
 from splitbrain.harness.core.fix_steps import Step, format_steps
 
-RISKS_EVENT = "risks"
 # How a setting does harm. harness/check/losses/mechanisms.py has the evidence that each one needs.
 Mechanism = Literal[
     "failover",

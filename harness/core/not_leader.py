@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 NOT_LEADER = "NotLeader"  # begins the operation's error
-LEADER_READS_EVENT = "leader-reads"  # a follower has refused a read for the first time
 
 
 def is_not_leader(error: object) -> bool:

@@ -5,32 +5,29 @@ A run on a copy records them as events `Overloaded`.
 
 from __future__ import annotations
 
-from splitbrain.harness.core.events.collection import AnyEvents, Events
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.run import Overloaded
 
-OVERLOAD_EVENT = "overloaded"
 CPU, MEMORY = "CPU", "memory"  # the values of `lacks`
 WINDOW_S = 4.0  # shorter bursts are usual, such as when a node starts
 MAX_HARMLESS_SHARE = 0.25  # of a wait for recovery, whose limit is generous
 OVERLOAD_HINT = "repeat the run on a less busy machine, or with a lower --rate"
 
 
-def measure_overload_s(events: AnyEvents, start_ns: float = 0, end_ns: float = float("inf")) -> float:
+def measure_overload_s(events: Events, start_ns: float = 0, end_ns: float = float("inf")) -> float:
     """Return for how many seconds the machine was overloaded between these times."""
-    events = Events.of(events)
     overlaps = (min(event.time, end_ns) - max(event.since, start_ns) for event in events.select(Overloaded))
     return float(sum(max(0, overlap) for overlap in overlaps) / 1e9)
 
 
-def is_wait_spoiled(events: AnyEvents, start_ns: float, end_ns: float) -> bool:
+def is_wait_spoiled(events: Events, start_ns: float, end_ns: float) -> bool:
     """Return whether overload took so much of a wait that the system may have needed only more time."""
     waited_s = (end_ns - start_ns) / 1e9
     return waited_s >= WINDOW_S and measure_overload_s(events, start_ns, end_ns) > MAX_HARMLESS_SHARE * waited_s
 
 
-def describe_overload(events: AnyEvents) -> list[str]:
+def describe_overload(events: Events) -> list[str]:
     """Return the verdict's warning, if the machine was overloaded."""
-    events = Events.of(events)
     overloads = events.select(Overloaded)
     if not overloads:
         return []

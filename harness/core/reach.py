@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import msgspec
 
-REACH_EVENT = "reach"
 REINSTALL_STEP = "this installation lacks that fault, so install Splitbrain again"
 # The most valuable first. Without the first three, runs missed bugs that they found every time with them.
 SUBJECTS = {

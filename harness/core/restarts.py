@@ -8,7 +8,6 @@ from typing import Any
 
 import msgspec
 
-POLICIES_EVENT, BOOT_EVENT = "restart-policies", "boot"
 STAYS_DOWN = "stays-down"  # the anomaly
 NO_POLICY, ON_FAILURE = "no", "on-failure"
 KILLED_CODE = 137  # the exit code after SIGKILL

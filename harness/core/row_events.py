@@ -6,10 +6,6 @@ import msgspec
 
 ROW_LOAD = "row"  # the `load_style` of a plan that records all this; the rows of earlier releases have none
 ROW_READS = "row-reads"  # the checker that measures their reads
-READERS_EVENT = "side-readers"  # {"is_promised"}: readers run beside the load, and whether the system promises them current data
-READ_EVENT = "side-read"  # a `SideRead`
-PRIMARIES_REMAIN_EVENT = "primaries-remain"  # {"nodes", "waited_s"}
-REPLICAS_REMAIN_EVENT = "replicas-remain"  # the fields of `convergence`, and `may_be_busy`
 
 
 class SideRead(msgspec.Struct, omit_defaults=True):

@@ -5,8 +5,6 @@ from __future__ import annotations
 import re
 from typing import Any
 
-WRITES_HELD = "writes-held"  # an event: the load sent no write between the times `since` and `until`
-STUCK_EVENT = "node-stuck"  # a `node` that did not recover repeated the error `line`, ever since the fault with the index `of`
 READ_MICRO_OPS = ("r", "poll")
 MIN_RECOVERY_S, RECOVERY_FAILOVERS = 5.0, 3
 # The errors that a run records for its clients: an exception's type or a word such as `timeout`, and optionally a colon and a message.

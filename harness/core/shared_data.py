@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
 import msgspec
 
 from splitbrain.harness.core.aliases import format_name_list
@@ -52,8 +49,3 @@ class SharedData(msgspec.Struct, omit_defaults=True):
         else:
             separation = f"Give each of {format_name_list(list(self.folders))} a volume or host folder of its own"
         return f"{separation}. First back up the data through the servers: the shared files may hold that of only one"
-
-
-def read_shared_data(subject: Mapping[str, Any]) -> list[SharedData]:
-    """Return what an event `subject` has recorded."""
-    return msgspec.convert(subject.get("shared_data", ()), list[SharedData])

@@ -22,7 +22,6 @@ from splitbrain.harness.core.verdict import Reason
 T = TypeVar("T")
 MAX_ATTEMPTS = 2
 MIN_TIMED = 2  # cases, before an estimate is given: the first may have been followed up at length
-PROGRESS = "progress"  # an event: `done` of `total` cases are over, and `says` is what happens now
 
 
 @dataclass(frozen=True)

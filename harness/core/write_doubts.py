@@ -6,8 +6,6 @@ from typing import Any
 
 import msgspec
 
-DOUBT_EVENT = "writes-in-doubt"
-LATE_WAIT_EVENT = "late-writes"  # before and, with `is_over`, after final reads that wait for late writes
 ARRIVING = "still-arriving"  # missing data was still coming in when the wait ended
 INCOMPLETE = "incomplete-read"  # the final reads succeeded, but something may hide data from them
 CONFLICT = "conflicting-evidence"  # the final reads show writes that other evidence lacks

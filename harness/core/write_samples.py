@@ -5,7 +5,6 @@ from __future__ import annotations
 import msgspec
 
 IS_SAMPLING = "is sampling"  # a key in the session of a client that takes one sample, and is then closed
-SAMPLE_EVENT = "writes-sampled"
 
 
 class WriteSample(msgspec.Struct):

@@ -22,7 +22,7 @@ from splitbrain.harness.core.fault_gate import Clearance, judge_faults, load_fau
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.run.planning.setup import add_route_hazards
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan
 
 RECOVERY_POLL_S = 1.0
@@ -129,7 +129,7 @@ class AttachedSeries:
 
 def _read_damage(folder: Path) -> str:
     """Return what a run says it could not restore: nodes that do not serve again, and faults or data that it could not remove."""
-    events = load_events(folder / "events.jsonl")
+    events = read_events(folder / "events.jsonl")
     labels = read_node_labels(events)
     problems = []
     for event in events:

@@ -38,7 +38,7 @@ from splitbrain.harness.core.errors import (
 from splitbrain.harness.core.undecided import Undecided
 from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.core.util.hangup import interrupt_on_hangup, note_interruption
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan, write_plan
 from splitbrain.harness.store.toml_file import load_toml
 
@@ -93,7 +93,7 @@ def find_first_violation_s(result: ChildResult) -> float | None:
     example = result.results.get("example")
     if not example or result.folder is None:
         return None
-    load_start_s = load_events(result.folder / "events.jsonl").phase_starts.get("healthy", 0) / 1e9
+    load_start_s = read_events(result.folder / "events.jsonl").phase_starts.get("healthy", 0) / 1e9
     return round(float(example["between_s"][1]) - load_start_s, 1)
 
 

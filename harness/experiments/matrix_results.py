@@ -22,7 +22,7 @@ from splitbrain.harness.experiments.matrix import Row
 from splitbrain.harness.experiments.result_rows import add_row as keep
 from splitbrain.harness.experiments.result_rows import read_rows
 from splitbrain.harness.experiments.result_rows import replace_rows as replace
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 
 __all__ = ["Measurement", "keep", "measure_side", "read_measurements", "replace"]
 
@@ -84,7 +84,7 @@ def _fill_from_history(measurement: Measurement, folder: Path, expected: Sequenc
     """Fill in the latency of ok operations, the throughput, the time of the first anomaly, the faults and the messages per operation."""
     from splitbrain.harness.history.read import read_history
 
-    events, history = load_events(folder / "events.jsonl"), read_history(folder / "history.jsonl")
+    events, history = read_events(folder / "events.jsonl"), read_history(folder / "history.jsonl")
     final_ns = events.phase_starts.get("final")
     times = {op.index: op.time for op in history.ops if op.is_client}
     if not times:

@@ -24,7 +24,7 @@ from splitbrain.harness.experiments.pinned_places import pin_places
 from splitbrain.harness.experiments.reductions import EpisodeCase, ShrinkCase, Variant
 from splitbrain.harness.experiments.relative_lines import Line, follows_primary, name_line, name_numbered_lines, remove_lines
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.toml_file import load_toml
@@ -58,7 +58,7 @@ def list_relative_cases(plan: Plan, schedule: str, folder: Path, results: Result
 
     `schedule` is the one that the run was given, if any. The list is empty if that is gone, or did not follow the primary.
     """
-    events = load_events(folder / "events.jsonl")
+    events = read_events(folder / "events.jsonl")
     plays = _list_plays(events)
     if (folder / SOURCE_FILE).is_file():
         schedule = str(folder / SOURCE_FILE)

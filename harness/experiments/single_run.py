@@ -49,7 +49,7 @@ from splitbrain.harness.run.preparation.copies import provide_copy
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.supervise import ProcessExit, supervise
 from splitbrain.harness.store.crashes import SweepSettings
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import mask_files, replace_file
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
@@ -296,7 +296,7 @@ def _report_crash(process_exit: ProcessExit, folder: Path, quiet: bool) -> None:
 def _record_failure(folder: Path, message: str, details: str) -> None:
     """Store a crash as an event, so that every later check of the folder reports it too."""
     with contextlib.suppress(OSError):  # a full disk
-        events = load_events(folder / "events.jsonl")
+        events = read_events(folder / "events.jsonl")
         event = RunCrashed(message, cut_short=not events.has(LoadEnded), time=events.end)
         with (folder / "events.jsonl").open("ab+") as file:
             file.seek(0)

@@ -17,7 +17,7 @@ from splitbrain.harness.core.undecided import Undecided
 from splitbrain.harness.experiments.batch import run_in_subprocess
 from splitbrain.harness.experiments.counterexample import Replay, build_replay_plan, convert_counterexample, list_action_labels, read_replay
 from splitbrain.harness.experiments.specs import Position, Spec, resolve_constants, run_tlc
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 
 
 class ReplayRun(NamedTuple):
@@ -77,7 +77,7 @@ def run_replay_steps(table: Replay, constants: Mapping[str, str], steps: Sequenc
     if result.folder is None:
         return ReplayRun(None, {}, "", [], None, result.says)
     results = result.results
-    played = load_events(result.folder / "events.jsonl").select(StepPlayed)
+    played = read_events(result.folder / "events.jsonl").select(StepPlayed)
     impossible_steps = [f"{step.action or step.do}: {step.says}" for step in played if not step.done]
     witness = results["anomalies"][0]["message"] if results["anomalies"] else ""
     return ReplayRun(results["valid"], results["counts"], witness, impossible_steps, result.folder, results["reason"])

@@ -19,7 +19,7 @@ from splitbrain.harness.core.message import encode, is_client
 from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.util.formatting import escape_line, format_count
 from splitbrain.harness.core.verdict import Anomaly
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import is_regular_file
 from splitbrain.harness.store.messages import MESSAGES_FILE, JournalEntry
 
@@ -95,7 +95,7 @@ def draw_anomaly_messages(folder: Path, anomaly: Anomaly) -> list[str]:
         return []
     try:
         calls = _read_calls(folder / "history.jsonl", anomaly.ops)
-        network = load_events(folder / "events.jsonl").first(NetworkOpened)
+        network = read_events(folder / "events.jsonl").first(NetworkOpened)
         if not calls or network is None:
             return []
         chosen = _select_messages(path, network.time, calls)

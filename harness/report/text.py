@@ -50,7 +50,7 @@ from splitbrain.harness.report.summary import (
     wrap_paragraph,
 )
 from splitbrain.harness.report.violations import describe_kept_data
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.logs import MERGED_LOG
 from splitbrain.harness.store.plan import read_plan
 from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results
@@ -159,7 +159,7 @@ def format_run_verdict(folder: Path, results: Results, in_full: bool = False) ->
     has_schedule = (folder / "schedule.toml").is_file()  # a run that replays the steps of a spec has none
     events = Events()
     with isolate_failure("reading the run's events", results.path):
-        events = load_events(folder / "events.jsonl")
+        events = read_events(folder / "events.jsonl")
     results = upgrade_results(results, events, folder)
     commands = dict(list_next_steps(folder, results))
     if note := describe_reference_test(results):

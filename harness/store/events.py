@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
@@ -21,27 +20,11 @@ from splitbrain.harness.core.masking import may_hold_secret
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.store.toml_file import MAX_NESTING, is_too_deep
 
-
-class _Nodes(msgspec.Struct):
-    nodes: list[str]
-    serving: list[str] = []
-    labels: dict[str, str] | None = None
-
-
-class _Phase(msgspec.Struct):
-    phase: str
-
-
-class _Faults(msgspec.Struct):
-    faults: dict[str, dict[str, Any]]
-
-
 _decode_json = msgspec.json.Decoder(StoredEvent).decode
-EVENT_SCHEMAS: dict[str, type] = {"nodes": _Nodes, "phase": _Phase, "faults": _Faults}  # the events that every reader relies on
 
 
 class EventLog:
-    """Appends to events.jsonl. `listeners` (the live view) get each event too, and `seen` keeps all events so far."""
+    """Appends to events.jsonl. `listeners` (the live view) get each event too, and `log` keeps all events so far."""
 
     def __init__(self, path: Path, origin_ns: int | None = None) -> None:
         self.origin_ns = clock.monotonic_ns() if origin_ns is None else origin_ns
@@ -49,7 +32,6 @@ class EventLog:
         self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
         self.listeners: list[Emit] = []
         self.log = Events()
-        self.seen = self.log.for_users()
         self.emit(Started(wall_ns=clock.time_ns(), pid=os.getpid()))
 
     def now(self) -> int:
@@ -82,7 +64,7 @@ class EventLog:
         os.close(self._fd)
 
 
-def load_events(path: Path) -> Events:
+def read_events(path: Path) -> Events:
     """Return the events of a stored run, or none if it has no such file. An incomplete last line is dropped.
 
     Any other line that cannot be read is replaced by an event `Damaged`, since it may have been a finding.
@@ -119,40 +101,3 @@ def _parse_line(line: bytes) -> StoredEvent | None:
         return None
     # Counting brackets is a cheap upper bound on the depth.
     return None if line.count(b"[") + line.count(b"{") > MAX_NESTING and is_too_deep(stored) else stored
-
-
-def read_events(path: Path) -> list[dict[str, Any]]:
-    """Return the events of a stored run, or [] if it has no such file. An incomplete last line is dropped.
-
-    Any other damaged line is replaced by an event `damaged`, since it may have been a finding.
-    """
-    if not path.is_file():
-        return []
-    events: list[dict[str, Any]] = []
-    damaged_line = 0
-    for number, line in enumerate(path.read_bytes().split(b"\n"), 1):
-        event = _parse_event(line)
-        if event is None:
-            damaged_line = damaged_line or (number if line else 0)
-            continue
-        # A damaged line is reported only once a valid one follows, which shows that it was not a truncated end.
-        if damaged_line:
-            events.append(
-                {"time": events[-1]["time"] if events else 0, "event": "damaged", "says": f"line {damaged_line} of {path.name} is damaged"}
-            )
-            damaged_line = 0
-        events.append(event)
-    return events
-
-
-def _parse_event(line: bytes) -> dict[str, Any] | None:
-    try:
-        event = msgspec.json.decode(line, type=dict[str, Any])
-        if not isinstance(event.get("event"), str) or not isinstance(event.get("time"), int):
-            return None
-        if event["event"] in EVENT_SCHEMAS:
-            msgspec.convert(event, EVENT_SCHEMAS[event["event"]])
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-        return None
-    # Counting brackets is a cheap upper bound on the depth.
-    return None if line.count(b"[") + line.count(b"{") > MAX_NESTING and is_too_deep(event) else event

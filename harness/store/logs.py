@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
-from splitbrain.harness.core.events.collection import AnyEvents, Events
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.util.colours import strip_colours
 from splitbrain.harness.store.files import is_regular_file, list_regular_files
 
@@ -90,8 +90,7 @@ def _decode_text(line: bytes) -> str:
 class ServiceLines:
     """Finds what the nodes' services logged at some time of a run, reading at most MAX_READ_BYTES of each file in total."""
 
-    def __init__(self, folder: Path, events: AnyEvents) -> None:
-        events = Events.of(events)
+    def __init__(self, folder: Path, events: Events) -> None:
         origin_ns = events.wall_origin_ns
         times_are_unambiguous = origin_ns is not None and events.end < DAY_NS - MAX_EARLY_NS  # a line has only the time of day
         self._start_time_of_day = (origin_ns or 0) % DAY_NS

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.core.events.faults import FaultRequest, FaultsRequested
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import ANY_FAULT, find_run_folder, read_plan
 
 
@@ -49,5 +49,5 @@ def _read_faults_of_run(path: Path) -> dict[str, FaultRequest]:
     folder = find_run_folder(path)
     if folder is None or path.name != "schedule.toml":
         return {}
-    requested = load_events(folder / "events.jsonl").first(FaultsRequested)
+    requested = read_events(folder / "events.jsonl").first(FaultsRequested)
     return requested.faults if requested else {}

@@ -3,7 +3,6 @@
 from random import Random
 from typing import NamedTuple
 
-from splitbrain.harness.core.write_samples import SAMPLE_EVENT
 from testkit.checkers.histories_availability import LOSE, NODES, SimulatedRun, isolate, to_ns
 
 SAMPLED_WRITES = 6
@@ -66,4 +65,4 @@ def add_sample(run, failovers, at_s):
     for op in acknowledgements[:: -len(acknowledgements) // SAMPLED_WRITES]:
         is_gone = op.value not in run.kept and not any(each.lost_from_s * 1e9 <= op.time and at_s < each.start_s for each in failovers)
         (missing if is_gone else present).append(op.index)
-    run.emit(at_s, SAMPLE_EVENT, began=to_ns(at_s), ended=to_ns(at_s + 0.05), present=present, missing=missing, is_complete=True)
+    run.emit(at_s, "writes-sampled", began=to_ns(at_s), ended=to_ns(at_s + 0.05), present=present, missing=missing, is_complete=True)

@@ -3,7 +3,6 @@
 from random import Random
 
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.write_samples import SAMPLE_EVENT
 from splitbrain.harness.run.clients.write_sampler import WritePool
 from testkit.checkers.histories_availability import NODES, SimulatedRun, isolate, to_ns
 
@@ -65,7 +64,7 @@ class CulpritRun(SimulatedRun):
                 at, writes = due.pop(0), pool.choose()
                 missing = [write.index_of_ack for write in writes if at > self.start_s and write.value in self.doomed]
                 present = [write.index_of_ack for write in writes if write.index_of_ack not in missing]
-                self.emit(at, SAMPLE_EVENT, began=to_ns(at), ended=to_ns(at + 0.01), present=present, missing=missing, is_complete=True)
+                self.emit(at, "writes-sampled", began=to_ns(at), ended=to_ns(at + 0.01), present=present, missing=missing, is_complete=True)
             pool.observe(op)
 
     @property

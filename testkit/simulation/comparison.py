@@ -7,7 +7,8 @@ from itertools import combinations
 from math import inf
 
 from splitbrain.checkers.availability.outages import MIN_OUTAGE_NS
-from splitbrain.harness.check.timeline.primary_polls import TERM_BEGAN
+from splitbrain.harness.core.events.load import LoadEnded
+from splitbrain.harness.core.events.primaries import TermBegan
 from splitbrain.harness.core.fault_costs import FaultCost, Outage
 from splitbrain.harness.core.verdict import Loss
 from splitbrain.harness.run.watchers.primary_watcher import PRIMARIES_EVERY_S
@@ -166,11 +167,11 @@ def _covers(cost: FaultCost, outage: Outage, period: Period) -> bool:
 def compare_terms(run: Run, truth: Truth) -> Iterator[str]:
     """Each term that the run records was one, it records each that lasted for a poll, and it knows whether a fault hit a primary."""
     events = read_events(run.folder / "events.jsonl")
-    began = [(event["node"], event["at"] / 1e9) for event in events if event["event"] == TERM_BEGAN]
+    began = [(event.node, event.at / 1e9) for event in events.select(TermBegan)]
     for node, at_s in began:
         if not _has_role(truth.claims, node, at_s - ROUNDING_S, at_s + ROUNDING_S):
             yield f"{node} is said to be primary at {at_s} s"
-    last_poll_s = max(event["time"] for event in events if event["event"] == "lag") / 1e9
+    last_poll_s = max(event.time for event in events.select(LoadEnded)) / 1e9
     for term in truth.terms:
         end_s = min(_get_end(term), last_poll_s)
         claims = [claim for claim in truth.claims if claim.node == term.node]

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from splitbrain.harness.core.protocols.full_disk import RESTART_EVENT
+from splitbrain.harness.core.events.recovery import Restarted
 from splitbrain.harness.store.events import read_events
 
 TRUTH_FILE = "truth.json"  # in the run's folder
@@ -80,8 +80,8 @@ def write_truth(folder: Path, truth: Truth) -> None:
 def read_truth(folder: Path) -> Truth:
     """Return the truth about the run in this folder. The restart after a full disk has no load, so its outage and roles are left out."""
     truth = msgspec.json.decode((folder / TRUTH_FILE).read_bytes(), type=Truth)
-    for restart in (event for event in read_events(folder / "events.jsonl") if event["event"] == RESTART_EVENT):
-        end_s = restart["time"] / 1e9 - ROUNDING_S
+    for restart in read_events(folder / "events.jsonl").select(Restarted):
+        end_s = restart.time / 1e9 - ROUNDING_S
         truth.outages, truth.terms, truth.claims = (_cut(periods, end_s) for periods in (truth.outages, truth.terms, truth.claims))
     return truth
 

@@ -35,7 +35,7 @@ def check(run, tmp_path):
         lines = (f"00:00:{at:06.3f} {line}\n" for at, text in logged for line in text.splitlines())
         (tmp_path / "n1/service.log").write_text("".join(lines))
         history, context = run.finish()
-        context.service_lines = ServiceLines(tmp_path, context.events)
+        context.service_lines = ServiceLines(tmp_path, context.log)
         return UnexpectedExit().check(history, context)
 
     return check

@@ -2,13 +2,14 @@
 
 from random import Random
 
-import msgspec
 import pytest
 
 import splitbrain as sb
 from splitbrain.checkers.status_invariants import StatusInvariants, verify_witness
 from splitbrain.harness.check.witnesses.verify import check_and_verify
-from splitbrain.harness.core.protocols.status import RULES_EVENT, Declared, StatusSample
+from splitbrain.harness.core.events.codec import encode_event
+from splitbrain.harness.core.events.status import StatusRules
+from splitbrain.harness.core.protocols.status import StatusSample
 from splitbrain.harness.store.records import Records
 
 SECOND = 1_000_000_000
@@ -37,7 +38,7 @@ def inject(kind, nodes, from_s, to_s, outcome="ok"):
 
 
 def check(invariant, samples, ops=(), events=(), damaged=0):
-    declared = {"event": RULES_EVENT, "time": 0, **msgspec.to_builtins(Declared([invariant.rule]))}
+    declared = encode_event(StatusRules([invariant.rule]))
     context = sb.CheckContext(events=[declared, *events], statuses=Records(samples, damaged), is_run=True)
     return check_and_verify(StatusInvariants(), sb.History(list(ops)), context)
 

@@ -39,7 +39,7 @@ def find_only_run(store):
 
 
 def read_phases(folder):
-    return [event["phase"] for event in read_events(folder / "events.jsonl") if event["event"] == "phase"]
+    return [event["phase"] for event in read_events(folder / "events.jsonl").for_users() if event["event"] == "phase"]
 
 
 def wait_for_phase(store, phase, limit_s=60.0):

@@ -5,11 +5,12 @@ from msgspec.structs import replace
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.clusters.ssh.cluster import SshCluster
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.fault_gate import load_faults
 from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.protocols.points import POINT_EFFECT, TRACED
+from splitbrain.harness.core.protocols.points import POINT_EFFECT
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.run.planning.setup import set_up
 from splitbrain.harness.store.logs import STAMP_LENGTH, RunLogs, ServiceLines
@@ -59,8 +60,8 @@ def test_a_refused_sudo_withdraws_only_violations(tmp_path, valid, expected):
     (tmp_path / "n1").mkdir()
     stamp = "00:00:10.".ljust(STAMP_LENGTH - 1, "0")
     (tmp_path / "n1" / "service.log").write_text(f"{stamp} sudo: effective uid is not 0\n")
-    events = [{"event": "start", "time": 0, "wall_ns": 0}, {"event": TRACED, "time": 1}]
-    context = CheckContext(events=events, logs=RunLogs(tmp_path), service_lines=ServiceLines(tmp_path, events))
+    events = [{"event": "start", "time": 0, "wall_ns": 0}, {"event": "traced", "time": 1}]
+    context = CheckContext(events=events, logs=RunLogs(tmp_path), service_lines=ServiceLines(tmp_path, Events(events)))
     assert decide_on({"exits": Verdict(valid)}, context=context).valid == expected
 
 

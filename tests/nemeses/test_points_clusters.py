@@ -79,7 +79,9 @@ def test_no_container_stays_held_when_the_harness_is_killed(cluster, tmp_path):
     network = ""
     try:
         folder = wait_for_phase(tmp_path / "store", "fault", 400)
-        network = next(event["networks"][0]["name"] for event in read_events(folder / "events.jsonl") if event["event"] == "cluster")
+        network = next(
+            event["networks"][0]["name"] for event in read_events(folder / "events.jsonl").for_users() if event["event"] == "cluster"
+        )
 
         def docker(*arguments):
             return subprocess.run(["docker", *arguments], capture_output=True, text=True, check=True).stdout

@@ -12,9 +12,9 @@ import pytest
 from splitbrain.harness.check.restarts.stays_down import check_reboots, explain_reboots
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.recovery import NotRecovered
-from splitbrain.harness.core.overload import CPU, OVERLOAD_EVENT
+from splitbrain.harness.core.overload import CPU
 from splitbrain.harness.core.protocols.restarts import Sighting
-from splitbrain.harness.core.restarts import BOOT_EVENT, STAYS_DOWN, Host, HostedContainer, RestartPolicy
+from splitbrain.harness.core.restarts import STAYS_DOWN, Host, HostedContainer, RestartPolicy
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.store.results import Results
@@ -75,7 +75,7 @@ class Engine:
         return Sighting(True, is_ready=age_s >= program.ready_s, started=str(program.started), policy=policy)
 
     def record_boot(self, boot):
-        self.events.append({"event": BOOT_EVENT, "time": 10**10, **msgspec.to_builtins(boot)})
+        self.events.append({"event": "boot", "time": 10**10, **msgspec.to_builtins(boot)})
 
 
 @pytest.fixture(autouse=True)
@@ -178,7 +178,7 @@ def test_retries_that_sufficed_are_a_warning_and_prove_nothing_on_a_busy_machine
     results = judge(engine)
     assert (results.valid, len(results.cures)) == (True, 1)
     assert results.warnings[0].startswith("app needed 2 of its 3 retries")
-    engine.events.append({"event": OVERLOAD_EVENT, "since": 0, "time": 2 * 10**10, "lacks": CPU})
+    engine.events.append({"event": "overloaded", "since": 0, "time": 2 * 10**10, "lacks": CPU})
     assert judge(engine).valid == "unknown"
 
 

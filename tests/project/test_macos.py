@@ -314,5 +314,7 @@ def test_a_run_on_docker_desktop_finds_stale_reads(mac, tmp_path):
     results = json.loads(done.stdout)
     assert results["valid"] is False, results["reason"]
     assert [results["coverage"]["faults"][fault]["exercised"] for fault in ("partition", "clients")] == [1, 1]
-    (routes,) = [event for event in read_events(find_only_run(tmp_path / "s") / "events.jsonl") if event["event"] == "endpoints"]
+    (routes,) = [
+        event for event in read_events(find_only_run(tmp_path / "s") / "events.jsonl").for_users() if event["event"] == "endpoints"
+    ]
     assert all(routes[node].startswith("forwarder 127.0.0.1:") for node in ("n1", "n2", "n3"))

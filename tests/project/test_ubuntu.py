@@ -70,7 +70,7 @@ def test_the_demo_finds_the_bug_and_passes_the_fix_under_partitions_and_clock_sk
     assert done.returncode == 0, done.stdout + done.stderr
     assert re.findall(r"^(?:IN)?VALID", done.stdout, re.MULTILINE) == ["INVALID", "VALID"]
     assert re.search(r"faults .*clock ×\d+", done.stdout) and "not tested" not in done.stdout
-    events = [event for path in ubuntu.home.glob("demo/*quorum_store*/events.jsonl") for event in read_events(path)]
+    events = [event for path in ubuntu.home.glob("demo/*quorum_store*/events.jsonl") for event in read_events(path).for_users()]
     assert [event["mode"] for event in events if event["event"] == "cluster"] == ["relay", "relay"]
 
 

@@ -12,7 +12,7 @@ import splitbrain as sb
 from splitbrain.harness.cli.commands import search_command
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.core.errors import SetupError, UsageError
-from splitbrain.harness.core.protocols.applying import CHANGE_DOUBT, LOGIN_REMOVED
+from splitbrain.harness.core.protocols.applying import LOGIN_REMOVED
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.experiments.assessment import parts
 from splitbrain.harness.experiments.assessment.change import adopt_changed_record
@@ -172,7 +172,7 @@ def test_a_change_that_keeps_the_data_can_still_fail(tmp_path, event, fields, br
 @pytest.mark.parametrize("effect", [KEEPS, ERASES])
 def test_a_rehearsal_that_went_wrong_gives_no_verdict(tmp_path, effect):
     folder = apply(tmp_path, SINGLE, effect, "apply").get_part("apply").folder
-    add_event(folder, CHANGE_DOUBT, says="the Engine failed")
+    add_event(folder, "change-doubt", says="the Engine failed")
     assert sb.check(folder).results.valid == "unknown"
 
 

@@ -6,7 +6,6 @@ import pytest
 
 import splitbrain as sb
 from splitbrain.harness.check.row_verdict import Try, judge_row
-from splitbrain.harness.core.protocols.recreation import RECREATION_DOUBT
 from splitbrain.harness.report.assessment.rows import format_row_verdict
 from splitbrain.harness.store.assessment import Part
 from testkit.simulation.recreation import DATA_FOLDER, PARENT_FOLDER
@@ -56,7 +55,7 @@ def test_erased_data_exceeds_every_time_limit_on_the_loss(tmp_path, store, limit
 def test_an_up_that_was_not_played_to_its_end_gives_no_verdict(tmp_path, store):
     folder = run(tmp_path, store, *ONLY_THE_ROW).get_part("recreate").folder
     with (folder / "events.jsonl").open("a") as events:
-        print(json.dumps({"time": 10**10, "event": RECREATION_DOUBT, "says": "`up` failed, although no service did"}), file=events)
+        print(json.dumps({"time": 10**10, "event": "recreation-doubt", "says": "`up` failed, although no service did"}), file=events)
     assert sb.check(folder).results.valid == "unknown"
 
 

@@ -85,7 +85,7 @@ def test_a_single_server_takes_a_few_seconds(tmp_path):
 
 def test_the_aftermath_of_a_step_is_not_waited_for_twice(tmp_path):
     assessment = run(tmp_path, Store(), "--nemesis", "assess,clock-step", "-o", "T=20")
-    events = read_events(assessment.get_part("clock-step").folder / "events.jsonl")
+    events = read_events(assessment.get_part("clock-step").folder / "events.jsonl").for_users()
     began_s = {event["phase"]: event["time"] / 1e9 for event in events if event["event"] == "phase"}
     assert assessment.rows["clock-step"].fault_s > 25
     assert began_s["final"] - began_s["heal"] < 5

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 import splitbrain as sb
 from splitbrain.harness.check.explanations.row_anomalies import DEPOSED_READS, LAGGING_READS, NEVER_DEMOTED
 from splitbrain.harness.cli.main import main
-from splitbrain.harness.core.row_events import READ_EVENT
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.run.load import observers
 from splitbrain.harness.run.load.row_end import STEP_DOWN_S
@@ -138,7 +137,7 @@ def test_the_reads_of_the_load_are_measured_too(tmp_path):
 
 
 def list_side_reads(folder):
-    return [event for event in read_events(folder / "events.jsonl") if event["event"] == READ_EVENT]
+    return [event for event in read_events(folder / "events.jsonl").for_users() if event["event"] == "side-read"]
 
 
 class OrderedTimer(asyncio.TimerHandle):

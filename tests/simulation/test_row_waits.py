@@ -22,7 +22,7 @@ def play_row(folder, store, failure):
 
 
 def has_waited(assessment, failure):
-    events = read_events(assessment.get_part(failure).folder / "events.jsonl")
+    events = read_events(assessment.get_part(failure).folder / "events.jsonl").for_users()
     began = {event["phase"]: event["time"] / 1e9 for event in events if event["event"] == "phase"}
     return began["final"] - began["settle"] > FAILOVER_S / 2
 

@@ -58,7 +58,7 @@ def test_run_in_which_no_write_succeeds_ends_early_with_one_reason(own_target, t
     output = " ".join((done.stdout + done.stderr).split())
     assert done.exit_code == 254 and output.count("succeeded, even before any fault: transactions are switched off") == 1, output
     assert "has no `survey`" in output and "--time-limit" not in output
-    assert max(event["time"] for event in read_events(tmp_path / "store/latest/events.jsonl")) < 60e9
+    assert max(event["time"] for event in read_events(tmp_path / "store/latest/events.jsonl").for_users()) < 60e9
 
 
 def test_clients_disconnect_while_the_run_waits_for_a_full_server(own_target, tmp_path):

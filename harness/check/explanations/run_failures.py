@@ -9,8 +9,6 @@ from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.run import HookFailed, RunCrashed
 from splitbrain.harness.store.results import Results
 
-CRASHED, HOOK_FAILED = "crashed", "hook-failed"
-
 
 def note_failures(results: Results, events: Events) -> None:
     """Add the failures as notes, except one that is the reason of an unknown verdict (`rules/cut_short.py`)."""

@@ -9,7 +9,6 @@ from collections.abc import Mapping
 from typing import Any
 
 IN_SYNC, STANDSTILL, LIMIT = "in-sync", "standstill", "limit"
-FINAL_CUT_EVENT = "final-cut"  # an interruption skipped the final reads, or ended them
 MIN_REPORTED_WAIT_S = 1.0  # shorter waits are not mentioned
 SUGGESTED_WAIT_S = 120.0  # replicas commonly retry once a minute
 

@@ -31,7 +31,7 @@ from splitbrain.harness.core.protocols.target import node_names
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.registry import ALLOW_CODE, collect_declarations, describe_code, find, is_registered, split_file
 from splitbrain.harness.history.history import History
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.logs import RunLogs, ServiceLines
 
 ALL_MODELS_HINT = "`splitbrain list models` lists the models; for your own, use --as FILE.py:Class"
@@ -288,7 +288,7 @@ def _read_run_case(folder: Path, request: CheckRequest) -> Case:
 
     plan = read_plan(folder / "plan.toml", request.allow_code, of_run=True)
     locate_files(plan, folder)
-    events = load_events(folder / "events.jsonl")
+    events = read_events(folder / "events.jsonl")
     # What the running system promised overrides the plan (see promised.py).
     if promised := events.last(Promised):
         plan.promised = promised.model
@@ -344,7 +344,7 @@ def _explain_missing_target(target: str) -> str:
 
 def read_recorded_case(folder: Path) -> Case:
     """Load what a run recorded, without checkers: enough to show a stored verdict. Raise SplitbrainError or OSError."""
-    events = load_events(folder / "events.jsonl")
+    events = read_events(folder / "events.jsonl")
     return Case(
         str(folder), _read_run_history(folder), [], build_run_context(False, events, _get_serving_nodes(events), [], ""), complete=False
     )

@@ -17,7 +17,7 @@ from splitbrain.harness.check.timeline.timeline import Timeline
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.verdict import AtEnd
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.toml_file import load_toml
 
@@ -73,7 +73,7 @@ def locate_anomaly(folder: Path, results: Results, anomaly_types: Sequence[str])
         applies = {"all": incomplete[0].on_no_node, "some": incomplete[0].on_some_nodes, "struck": node in _read_faulted_nodes(folder)}
         return AnomalyLocation(node, [location for location in applies if applies[location]])
     witness_ops = set(anomaly.ops)  # of several reads that contradict each other, any may be the wrong one
-    timeline = Timeline(read_history(folder / "history.jsonl"), load_events(folder / "events.jsonl"))
+    timeline = Timeline(read_history(folder / "history.jsonl"), read_events(folder / "events.jsonl"))
     ops = timeline.history.ops
     reads = [(op.node, op.time) for op in ops if op.index in witness_ops and (op.type, op.f) == (OK, "read") and op.node]
     faulted = _read_faulted_nodes(folder)

@@ -24,7 +24,7 @@ from splitbrain.harness.core.failures.declaration import Expectation, Failure
 from splitbrain.harness.core.fixes import Fix, FoundRisk, Mechanism, RecordedRisks
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.protocols.repairs import TORN_FILE
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.results import Results
 
 MIN_EXPLAINED_SHARE = 0.5  # of the symptoms, by all named risks together; it must be exceeded
@@ -68,7 +68,7 @@ def select_fixes(case: Case, results: Results) -> list[Fix]:
 
 def list_open_risks(run: Path, failure: Failure) -> list[Fix]:
     """Return the risks that this run recorded, and that could lose writes in its failure, whether or not they did."""
-    events = load_events(run / "events.jsonl")
+    events = read_events(run / "events.jsonl")
     recorded = _read_recorded(events)
     polls = Polls(events)  # the history is not needed, and may be large
     mechanisms = set(failure.loses_by)

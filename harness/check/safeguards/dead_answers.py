@@ -34,7 +34,6 @@ from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.history import History
 
 ANSWERED_WHILE_DOWN = "answered-while-down"
-ROLE_ANSWER = "role-answer"  # the event for a node that told its role before its heal had ended
 # These need a server's answer. Others, such as a read or a dequeue, may be served from what the client has fetched earlier.
 ROUND_TRIPS = ("write", "cas", "add", "append", "txn", "transfer", "enqueue", "send")
 HINT = "make the client connect to the endpoint that it is given and wait for each answer, and select the nodes that run the servers"

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.check.timeline.intervals import FaultInterval, get_affected_nodes, select_active
 from splitbrain.harness.check.timeline.timeline import Timeline
-from splitbrain.harness.core.events.collection import AnyEvents
+from splitbrain.harness.core.events.collection import GivenEvents
 from splitbrain.harness.core.verdict import Downtime
 from splitbrain.harness.history.history import History
 
@@ -30,7 +30,7 @@ class RankedFaults(NamedTuple):
 class RunFaults(Timeline):
     """The faults of a run. `roles` maps each node to its role, and `serving` lists the nodes that clients talk to."""
 
-    def __init__(self, history: History, roles: Mapping[str, str], serving: Collection[str] = (), events: AnyEvents = ()) -> None:
+    def __init__(self, history: History, roles: Mapping[str, str], serving: Collection[str] = (), events: GivenEvents = ()) -> None:
         super().__init__(history, events)
         self.roles, self.serving = roles, serving
         self.intervals = self.faults

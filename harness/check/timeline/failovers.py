@@ -14,8 +14,6 @@ from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.primaries import GroupFailover
 
-GROUP_FAILOVER_EVENT = "group-failover"  # {"leaders": group -> its new leader}, for the groups that the polls do not follow
-
 
 class Failover(NamedTuple):
     """The nodes `new` took over from `old`, and were first seen at `time` (ns since the start of the run).

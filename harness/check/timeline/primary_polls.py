@@ -21,9 +21,6 @@ from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.verdict import Primaries
 
 # Its fields are `primaries`, `before`, `unseen_s` and, unless an earlier release stored it, `before_faults`.
-PRIMARY_CHANGED = "primary-changed"
-TERM_BEGAN, TERM_ENDED = "term-began", "term-ended"  # events with `node` and `at`; the latter also has `last_seen`
-GROUPS_EVENT = "leader-groups"  # {"followed", "count"}: the polls are about this one of several groups
 FIRST_POLLS_NS = 5_000_000_000  # time for two polls that time out, and the next one
 MAX_POLL_GAP_S = 2.0  # a longer gap between two observations of a primary is more than a polling interval
 

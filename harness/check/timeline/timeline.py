@@ -20,7 +20,7 @@ from splitbrain.harness.check.timeline.primary_polls import Polls, Term
 from splitbrain.harness.check.timeline.primary_terms import find_primary_terms, list_primaries_at
 from splitbrain.harness.check.timeline.windows import Suspect, list_suspects
 from splitbrain.harness.core.events.cluster import Nodes
-from splitbrain.harness.core.events.collection import AnyEvents, Events
+from splitbrain.harness.core.events.collection import Events, GivenEvents
 from splitbrain.harness.core.verdict import Downtime, Primaries
 from splitbrain.harness.history.history import History
 
@@ -28,10 +28,11 @@ from splitbrain.harness.history.history import History
 class Timeline:
     """The faults, the primaries and the nodes' states of a run. `nodes` stands in if the events name none, as for a history file."""
 
-    def __init__(self, history: History, events: AnyEvents = (), nodes: Sequence[str] = ()) -> None:
+    def __init__(self, history: History, events: GivenEvents = (), nodes: Sequence[str] = ()) -> None:
         self.history, self.log = history, Events.of(events)
         self.events = self.log.for_users()
-        self._given_events, self._event_count = events, len(self.log)
+        self._given_events: object = events
+        self._event_count = len(self.log)
         recorded = self.log.last(Nodes) or Nodes(list(nodes))
         self.roles: Mapping[str, str] = recorded.roles or dict.fromkeys(recorded.nodes, "")
         self.serving: Collection[str] = recorded.serving

@@ -154,10 +154,10 @@ def _join_local_run(folder: Path, target: Target) -> ClientSite:
     """Join the network namespace of a local run that is still running, and return its nodes."""
     from splitbrain.harness.clusters.local.join import join_run_network
     from splitbrain.harness.core.events.cluster import ClusterDescribed
-    from splitbrain.harness.store.events import load_events
+    from splitbrain.harness.store.events import read_events
 
     run_id = folder.name.rpartition("-")[2]
-    events = load_events(folder / "events.jsonl")
+    events = read_events(folder / "events.jsonl")
     addresses = next((cluster.addresses for cluster in events.select(ClusterDescribed)), None)
     has_ended = "end" in events.phase_starts
     why = join_run_network(run_id) if addresses or has_ended else "its nodes are not up yet"

@@ -23,7 +23,7 @@ from splitbrain.harness.core.urls import is_url
 from splitbrain.harness.recording.state.journal import Manifest, list_journals, read_manifest
 from splitbrain.harness.run.preparation.project_files import settle_project_files
 from splitbrain.harness.store.assessment import list_part_folders
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.kinds import SWEEP_PREFIX
 from splitbrain.harness.store.plan import Plan, check_attach, read_plan
 
@@ -142,7 +142,7 @@ def _add_plan(scope: Scope, folder: Path) -> None:
         return
     scope.clusters.add(plan.cluster)
     if plan.compose_files:
-        named = {copy.id for copy in load_events(folder / "events.jsonl").select(CopyAttached)}
+        named = {copy.id for copy in read_events(folder / "events.jsonl").select(CopyAttached)}
         scope.copy_ids |= set(filter(RUN_ID.fullmatch, named))
     if plan.ssh_hosts:
         command = shlex.join(["splitbrain", "heal", "--ssh-hosts", ",".join(plan.ssh_hosts)])

@@ -37,7 +37,7 @@ from splitbrain.harness.report.crashes import CRASH
 from splitbrain.harness.report.statements import format_sql
 from splitbrain.harness.run.preflight.url_runs import admit_series
 from splitbrain.harness.run.preparation.request import Request
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.named_faults import list_named_faults
 from splitbrain.harness.store.plan import Plan, check_attach
 from splitbrain.harness.store.resolve import make_target
@@ -234,7 +234,7 @@ def _read_test_case(folder: Path, allow_code: bool = False, urls: Sequence[str] 
     schedule, plan.schedule = plan.schedule, ""  # its commands are never run, so they need no consent
     replay.confirm(allow_code, lines_from=str(folder / "schedule.toml"))
     plan.schedule = schedule
-    nodes = list(read_node_roles(load_events(folder / "events.jsonl")))
+    nodes = list(read_node_roles(read_events(folder / "events.jsonl")))
     return ShrinkCase(plan, [simplify_line(line, nodes) for line in lines])
 
 

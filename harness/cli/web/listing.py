@@ -23,7 +23,6 @@ import msgspec
 from splitbrain.harness.check.timeline.intervals import describe_value
 from splitbrain.harness.cli.stored_verdict import read_results
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.events.codec import encode_event
 from splitbrain.harness.core.events.node_names import read_node_labels, read_services
 from splitbrain.harness.core.events.run import PhaseBegan, SweepProgress
 from splitbrain.harness.core.masking import MASK, mask_option
@@ -32,7 +31,7 @@ from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.progress.live import describe_progress
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import is_regular_file
 from splitbrain.harness.store.kinds import (
     ASSESSMENT,
@@ -193,7 +192,7 @@ def read_stored_results(folder: Path) -> Results | None:
 def is_running(folder: Path) -> bool:
     """Return whether the run has not ended and has written to its files in the last 30 seconds."""
     recording = list_recordings(folder)[-1]
-    events = load_events(recording / "events.jsonl")
+    events = read_events(recording / "events.jsonl")
     if recording == folder:
         has_ended = "end" in events.phase_starts
     else:
@@ -208,7 +207,7 @@ def read_live_state(folder: Path) -> dict[str, Any]:
     """Return the live state of a run: phase, elapsed seconds, recent outcomes, responsive nodes and active faults."""
     *earlier, recording = list_recordings(folder)
     is_confirming = bool(earlier) and identify_run(folder) is CRASH_SWEEP  # its runs after the first repeat a single crash
-    events = load_events(recording / "events.jsonl")
+    events = read_events(recording / "events.jsonl")
     step = (events.select(PhaseBegan, SweepProgress) or [PhaseBegan("preparing")])[-1]
     names = read_node_labels(events) | read_services(events)
     counts: Counter[str] = Counter()
@@ -234,7 +233,7 @@ def read_live_state(folder: Path) -> dict[str, Any]:
     return {
         "running": is_running(folder),
         "phase": ("confirming a finding: " if is_confirming else "")
-        + (step.phase if isinstance(step, PhaseBegan) else describe_progress(encode_event(step))),
+        + (step.phase if isinstance(step, PhaseBegan) else describe_progress(step)),
         "seconds": round((latest_ns or step.time) / 1e9, 1),
         "latest": {name: counts[name] for name in ("ok", "fail", "info")},
         "nodes": {names.get(node, node): latest_ns - ok_ns < SILENT_NS for node, ok_ns in sorted(last_ok.items())},

@@ -53,7 +53,7 @@ from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNames
 from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
 from splitbrain.harness.core.errors import LostError, SetupError
 from splitbrain.harness.core.events.base import Event
-from splitbrain.harness.core.events.cluster import AddressChanged, ClusterDescribed, UntestedApplication
+from splitbrain.harness.core.events.cluster import AddressChanged, ClusterDescribed, EndpointsChosen, UntestedApplication
 from splitbrain.harness.core.events.exits import StartFailed
 from splitbrain.harness.core.events.faults import AgentLost
 from splitbrain.harness.core.events.run import EngineStalled, Warned
@@ -394,7 +394,7 @@ class DockerCluster(DockerMaintenance, FollowedNodes):
             services, self.fragile = await self._in_thread(classify_non_members, self._connected_engine, self.nodes, unused)
             if services:
                 self.spec.emit(UntestedApplication(services))
-        self.spec.emit(Endpoints(self._endpoints.describe()))
+        self.spec.emit(EndpointsChosen(self._endpoints.describe()))
         if any(route.how == FORWARDER for route in self._endpoints.routes.values()):
             self.spec.say("clients reach the containers through a forwarder, over the connection to the Docker Engine")
         self._started, self._connected_engine.error_class = True, LostError

@@ -21,8 +21,6 @@ from splitbrain.harness.core.protocols.server_programs import ServerProgram, lis
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.harness.core.written_secrets import has_written_secret
 
-LAUNCHES_EVENT = "launches"
-
 
 @dataclass
 class _RunningContainer:

@@ -29,7 +29,7 @@ from splitbrain.harness.clusters.kubernetes.selection import PodSelection, selec
 from splitbrain.harness.clusters.services import classify_other_services
 from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
-from splitbrain.harness.core.events.cluster import ClusterDescribed, Endpoints, Tidied, UntestedApplication
+from splitbrain.harness.core.events.cluster import ClusterDescribed, EndpointsChosen, Tidied, UntestedApplication
 from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.cluster import (
@@ -113,7 +113,7 @@ class KubernetesCluster(ClusterDefaults):
         containers = {node: each.container for node, each in self._inspected.items()}
         self._host = PodHost(self._kubectl, spec, self.nodes, containers, choose_agent_namespace(attach), choose_agent_image(attach))
         await self._host.up({node.name: [] if node.name in self.apart else node.own_ports(spec.target.ports) for node in self.nodes})
-        spec.emit(Endpoints(self._host.describe_routes()))
+        spec.emit(EndpointsChosen(self._host.describe_routes()))
         self._started = True
 
     def _assign_nodes(self, selection: PodSelection) -> None:

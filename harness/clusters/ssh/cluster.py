@@ -40,7 +40,7 @@ from splitbrain.harness.clusters.ssh.host import REPLY_TIMEOUT_S, NodeHost, Supe
 from splitbrain.harness.clusters.ssh.hosts import parse_hosts
 from splitbrain.harness.core.errors import LostError, SetupError, UsageError
 from splitbrain.harness.core.events.base import Event
-from splitbrain.harness.core.events.cluster import ClusterDescribed, Endpoints, HostLost, SshHost
+from splitbrain.harness.core.events.cluster import ClusterDescribed, EndpointsChosen, HostLost, SshHost
 from splitbrain.harness.core.events.exits import StartFailed, UnexpectedExit
 from splitbrain.harness.core.protocols.cluster import (
     EMPTY_ENV,
@@ -371,7 +371,7 @@ class SshCluster(ClusterDefaults, HostDefaults):
         for (node, port), is_unreachable in zip([(node, port) for node in self.nodes for port in self._ports], unreachable, strict=True):
             if is_unreachable:
                 self._forwards[node.name, port] = PortForward(self._hosts[node.name].connection.transport, self.address(node), port)
-        self.spec.emit(Endpoints({node.name: self._describe_route(node) for node in self.nodes}))
+        self.spec.emit(EndpointsChosen({node.name: self._describe_route(node) for node in self.nodes}))
         if self._forwards:
             names = sorted({name for name, _ in self._forwards})
             self.spec.say(f"{', '.join(names)} cannot be reached directly from this machine, so clients connect through an ssh tunnel")

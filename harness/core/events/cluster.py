@@ -83,7 +83,7 @@ class ClusterDescribed(Event, frozen=True, tag="cluster"):
     hosts: dict[str, SshHost] = {}
 
 
-class Endpoints(Event, frozen=True, tag="endpoints"):
+class EndpointsChosen(Event, frozen=True, tag="endpoints"):
     """How clients reach each node."""
 
     inlined = "routes"

@@ -14,6 +14,7 @@ B = TypeVar("B", bound=Event)
 C = TypeVar("C", bound=Event)
 D = TypeVar("D", bound=Event)
 E = TypeVar("E", bound=Event)
+GivenEvents = Iterable[Event | Mapping[str, Any]]  # what a public class takes: users give dicts
 
 
 class _UsersView(list[StoredEvent]):
@@ -28,7 +29,7 @@ class Events:
     A kind that is asked for may be a base class, such as `NodeExit`.
     """
 
-    def __init__(self, events: Iterable[Event | Mapping[str, Any]] = ()) -> None:
+    def __init__(self, events: GivenEvents = ()) -> None:
         self._events: list[Event] = []
         self._by_kind: dict[type[Event], list[Any]] = {}
         self._stored = _UsersView()
@@ -40,7 +41,7 @@ class Events:
                 self.append(decode_event(event), dict(event))
 
     @classmethod
-    def of(cls, events: Iterable[Event | Mapping[str, Any]]) -> Events:
+    def of(cls, events: GivenEvents) -> Events:
         """Return the typed form of what a public class was given, without a conversion if there is one already."""
         if isinstance(events, _UsersView) and len(events) == len(events.source):  # otherwise the user has added some
             return events.source
@@ -130,6 +131,3 @@ class Events:
     def for_users(self) -> list[StoredEvent]:
         """Return the events as the dicts that the manual promises to users' checkers and panels. Our own code only passes them on."""
         return self._stored
-
-
-AnyEvents = Events | Iterable[Mapping[str, Any]]

@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 from splitbrain.harness.core.events.cluster import ClusterDescribed, Nodes
-from splitbrain.harness.core.events.collection import AnyEvents, Events
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.util.node_labels import name_services
 
 
-def read_services(events: AnyEvents) -> dict[str, str]:
+def read_services(events: Events) -> dict[str, str]:
     """Return node -> its Compose service; {} unless the run was attached to containers."""
-    events = Events.of(events)
     cluster, nodes = events.first(ClusterDescribed), events.last(Nodes)
     return name_services(nodes.labels, nodes.roles) if nodes and cluster and cluster.cluster == "docker" else {}
 
 
-def read_node_labels(events: AnyEvents) -> dict[str, str]:
+def read_node_labels(events: Events) -> dict[str, str]:
     """Return node -> its name in its own cluster; {} if the nodes have no other names."""
-    events = Events.of(events)
     nodes = events.last(Nodes)
     return dict(nodes.labels) if nodes else {}
 

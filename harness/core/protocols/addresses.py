@@ -14,7 +14,6 @@ from splitbrain.harness.core.protocols.target import Node, Site
 
 MOVING_ADDRESSES = "moving-addresses"
 ADDRESS_EFFECT = "address"  # a cluster with a `mover` has it
-MOVED_EVENT = "moved"  # its fields are those of `RecordedMove`
 ONLY_IN_COPY = "only the containers of a copy get new addresses: --compose FILE"
 
 

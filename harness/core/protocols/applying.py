@@ -10,12 +10,11 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from splitbrain.harness.core.events.collection import AnyEvents, Events
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.projects import AppliedChange, ChangeApplied
 from splitbrain.harness.core.protocols.fault_backend import Evidence
 
 APPLY = "apply"  # the row of an assessment
-CHANGE_PENDING, CHANGE_APPLIED, CHANGE_DOUBT = "change-pending", "change-applied", "change-doubt"
 LOGIN_REMOVED, STEP_FAILED = "login-removed", "step-failed"  # types of anomalies
 
 
@@ -41,8 +40,7 @@ class Applier(Protocol):
         ...
 
 
-def read_applied_change(events: AnyEvents) -> AppliedChange | None:
+def read_applied_change(events: Events) -> AppliedChange | None:
     """Return what a run's override has done, or None if it has applied none."""
-    events = Events.of(events)
     event = events.first(ChangeApplied)
     return event.change if event else None

@@ -9,12 +9,10 @@ Conditions name operations by their `f`, and the micro-operations of a transacti
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Collection, Sequence
 
 import msgspec
 
-EVENT = "conditions"
 READS = frozenset({"read", "r", "get"})
 
 
@@ -96,15 +94,6 @@ class DeclaredConditions(msgspec.Struct):
     elections: bool = False
     failover_hint: str = ""
     sockets: bool = True
-
-
-def read_declared_conditions(events: Iterable[Mapping[str, Any]]) -> DeclaredConditions | None:
-    """Return the conditions that a run recorded, or None if it has none that this release can read."""
-    event = next((event for event in events if event.get("event") == EVENT), None)
-    try:
-        return None if event is None else msgspec.convert(event, DeclaredConditions)
-    except msgspec.ValidationError:
-        return None
 
 
 def default_conditions(names: Collection[str]) -> list[WorkloadCondition]:

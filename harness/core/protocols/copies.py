@@ -10,7 +10,6 @@ import msgspec
 from splitbrain.harness.core.events.projects import MissingSettings
 from splitbrain.harness.core.fix_steps import Step
 
-MISSING_SETTINGS = "missing-settings"  # an event with the fields of `MissingSettings`
 UNTRACED = "system calls are traced only if Splitbrain's launcher starts the server, and your containers keep their entry points"
 
 NO_VOLUME = "no service has a writable volume of its own"  # why a copy has no disks

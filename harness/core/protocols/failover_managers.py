@@ -14,10 +14,6 @@ from splitbrain.harness.core.protocols.target import Site
 
 NO_FAILOVER = "no-failover"  # the type of an anomaly, and the mechanism of its fixes
 NO_COORDINATOR = "no-coordinator"  # the mechanism of a cure: the primary cannot do without its coordinators
-AWAITED_EVENT = "failover-awaited"  # an `Inquiry`
-UNMANAGED_EVENT = "no-failover-manager"  # {"usual_manager"}: the system has replicas, but nothing was found that promotes one
-DEMOTED_EVENT = "primary-demoted"  # {"node", "cure"}: it gave up its role while the coordinators were away
-CONFIRMED_EVENT = "primary-confirmed"  # {"node"}: the manager has shown that no failover follows from the faults
 
 
 class FailoverManager(Protocol):

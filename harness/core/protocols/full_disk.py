@@ -8,8 +8,6 @@ from typing import Any, NamedTuple
 BALLAST_BYTES = 512 * 1024  # of one write: within etcd's limit for a request, and far more than a file's last block
 MET_FIELD = "met"  # in the evidence of the injection: node -> what shows that it has met the full disk
 DISK_FULL = "disk-full"  # the row
-RESTART_EVENT = "restarted"  # {"nodes", "of"}: that row has stopped the nodes of the fault with this index, and starts them again
-RESTART_REFUSED_EVENT = "restart-refused"  # {"nodes", "says"}: it could not stop them
 
 
 class FullDiskActions(NamedTuple):

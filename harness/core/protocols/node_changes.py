@@ -12,8 +12,6 @@ from typing import NamedTuple, Protocol
 from splitbrain.harness.core.events.cluster import Basis
 from splitbrain.harness.core.protocols.containers import Container, Launch
 
-NODE_CHANGED = "node-changed"
-CAUGHT_UP = "caught-up"  # an event: the target has confirmed that this `node`, which began empty, has all data
 CONTAINER_REMOVED = "was removed"  # a `problem` in the event `left-broken`
 IMAGE_NEED = "image:"  # a fault that needs an image lists this and the image's name in its `needs`
 

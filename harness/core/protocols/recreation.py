@@ -13,7 +13,6 @@ from splitbrain.harness.core.protocols.fault_backend import Evidence
 from splitbrain.harness.core.protocols.target import Site
 
 RECREATION_EFFECT = "recreation"
-PROJECT_DOWN, RECREATION_DOUBT, SET_UP_AGAIN = "project-down", "recreation-doubt", "set-up-again"
 STEP_LIMIT_S = 300.0  # for `down`, for `up`, and for what follows that
 
 

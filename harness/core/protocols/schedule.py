@@ -13,9 +13,7 @@ from splitbrain.harness.core.protocols.fault_backend import Mechanism
 
 SERVED, RECOVERED = "served", "recovered"  # the facts that may end a line's `after` or `linger` early
 SNAPSHOT_TAKEN = "snapshot-taken"  # a condition: some node has logged that
-EPISODE_EVENT = "episode"  # an episode begins: {"name", "says", "T"}; in a single round also "number", "total" and the estimate "left_s"
-EPISODES_EVENT = "episodes"  # after the last one; it has these fields, of which the last two are optional:
-EPISODE_FACTS = ("played", "unplayed", "left_out", "needed_s", "suspicion", "measured_failover_s")
+EPISODE_FACTS = ("played", "unplayed", "left_out", "needed_s", "suspicion", "measured_failover_s")  # those of `EpisodesEnded`
 
 
 class ScheduleRequest(NamedTuple):

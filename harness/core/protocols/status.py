@@ -23,14 +23,6 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.status import Rule
 
 BOOT, GROUP = "boot", "group"
-RULES_EVENT = "status-rules"  # its fields are `Declared`
-
-
-class Declared(msgspec.Struct):
-    """The invariants of a run. `unsampled` says why no node was asked for its status, if none was."""
-
-    rules: list[Rule]
-    unsampled: str = ""
 
 
 class StatusSample(msgspec.Struct, omit_defaults=True):

@@ -94,9 +94,3 @@ def name_containers_by_service(text: str, services: Mapping[str, str]) -> str:
     roles = {node: services[container] or NO_SERVICE for node, container in numbered.items()}
     names = {numbered[node]: name for node, name in name_services(numbered, roles).items()}
     return re.sub(r"[\w-]+(\.[\w-]+)*", lambda word: names.get(word[0], word[0]), text)
-
-
-def find_nodes_event(events: Any) -> Mapping[str, Any]:
-    """Return a run's last event `nodes`, which covers all nodes that it has had; {} if there is none."""
-    found = [event for event in events if event.get("event") == "nodes"]
-    return found[-1] if found else {}

@@ -17,7 +17,7 @@ from splitbrain.harness.core.overload import measure_overload_s
 from splitbrain.harness.experiments.assessment.player import Attempt
 from splitbrain.harness.store.assessed_rows import AssessedRow
 from splitbrain.harness.store.assessment import AssessmentRecord, Part
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 
 MAX_STALL_NS = 1e9  # of the clients' process; the nodes may have stood still for as long, which can set off an election
 OVERLOADED = "the machine was overloaded"
@@ -28,7 +28,7 @@ NO_VERDICT = "its run had no verdict"
 def explain_disturbance(attempt: Attempt, folder: Path, record: AssessmentRecord) -> str:
     """Return why the row must be played again, or "". `folder` is that of the assessment."""
     if attempt.failed_run is not None:  # it leaves no rulings, so a second try would hide that a node has exited in it
-        events = load_events(attempt.failed_run.folder / "events.jsonl")
+        events = read_events(attempt.failed_run.folder / "events.jsonl")
         return "" if events.has(UnexpectedExit) else NO_VERDICT
     if attempt.results is None:  # nothing was injected
         return ""
@@ -48,7 +48,7 @@ def mark_first_try(part: Part, why: str) -> Part:
 
 
 def _was_overloaded(run: Path, row: AssessedRow) -> bool:
-    events = load_events(run / "events.jsonl")
+    events = read_events(run / "events.jsonl")
     end_ns = math.inf
     if row.valid is True:  # its figures are complete once the system has recovered
         end_ns = events.phase_starts.get("settle", math.inf)

@@ -30,7 +30,7 @@ from splitbrain.harness.experiments.single_run import HistoryRun, RunEnd
 from splitbrain.harness.run.planning.setup import Setup
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.store.assessment import PARTS_FOLDER, Part
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import create_run_folder
 
@@ -165,7 +165,7 @@ class Player:
         self._surveyed.clear()
         run = HistoryRun(setup, quiet, self._stage.request.confirmed, decision, partial(self._create_part_folder, part, setup))
         end = single_run.complete_run(run)
-        attempt.warnings.update(warning.says for warning in load_events(end.folder / "events.jsonl").select(Warned))
+        attempt.warnings.update(warning.says for warning in read_events(end.folder / "events.jsonl").select(Warned))
         attempt.results = end.results
         if end.is_interrupted or end.exit_code == EXIT_INTERRUPTED:
             raise KeyboardInterrupt

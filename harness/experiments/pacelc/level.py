@@ -31,7 +31,7 @@ from splitbrain.harness.experiments.pacelc.window import Span, Window, extract_w
 from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
 
@@ -150,7 +150,7 @@ def analyze_run(level: str, plan: Plan, folder: Path) -> LevelResult:
         partition_window,
         sides,
     )
-    _predict(level_result, target, plan.seed, healthy_span, read_lags, load_events(folder / "events.jsonl"))
+    _predict(level_result, target, plan.seed, healthy_span, read_lags, read_events(folder / "events.jsonl"))
     return level_result
 
 

@@ -18,13 +18,13 @@ from splitbrain.harness.experiments.search.episodes import observe_episodes
 from splitbrain.harness.experiments.search.strategies import CHAINS, EPISODES, NextSchedule
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.store.assertions import list_unexercised_assertions
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.toml_file import load_toml
 
 
 def observe_run(row: SearchRun, folder: Path, schedule: NextSchedule, moves: Moves | None) -> None:
     """Fill in the row's nodes, faults and features, the steps that caused those, and what later schedules can use."""
-    events, history = load_events(folder / "events.jsonl"), read_history(folder / "history.jsonl")
+    events, history = read_events(folder / "events.jsonl"), read_history(folder / "history.jsonl")
     feature_times = extract_timed_features(folder, history, events)
     row.features, row.nodes = sorted(feature_times), read_node_roles(events)
     row.lines = load_toml(folder / "schedule.toml").get("line", []) if (folder / "schedule.toml").is_file() else []

@@ -13,7 +13,6 @@ from splitbrain.harness.check.timeline.primary_polls import Polls
 from splitbrain.harness.clusters.replicas.convergence import ConvergenceMonitor
 from splitbrain.harness.core.events.primaries import PrimariesRemain
 from splitbrain.harness.core.events.replicas import ConvergenceResult, ReplicasCompared, ReplicasRemainApart
-from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.retries import compute_retry_wait_s
 from splitbrain.harness.run.load.system_state import SystemState
@@ -39,7 +38,7 @@ class RowEnd:
 
     async def wait(self, unrecovered: frozenset[str]) -> None:
         """Wait for both in turn. The nodes that have not recovered are reported as that, and are not compared."""
-        healed_ns = self._find_phase("recover")
+        healed_ns = self._events.log.phase_starts.get("recover")
         if healed_ns is None or self._system.active_faults.faults:  # a fault that could not be healed excuses both
             return
         if await self._await_one_primary(healed_ns):  # otherwise the replicas differ for that reason
@@ -75,7 +74,7 @@ class RowEnd:
             return
         if earlier is None or not earlier.result.still or not self._plan.final_wait:
             return
-        prompt = list_prompt_nodes(earlier.result.held, (self._find_phase("healthy") or 0) / SECOND)
+        prompt = list_prompt_nodes(earlier.result.held, self._events.log.phase_starts.get("healthy", 0) / SECOND)
         # A primary is not delayed on purpose, but may have failed before any comparison saw its data.
         primaries = {claim.term.node for claim in Polls(self._events.log).claims}
         followers = (prompt | primaries) - unrecovered
@@ -101,10 +100,6 @@ class RowEnd:
             await asyncio.sleep(POLL_S)
             comparison = await monitor.conclude()
         return None
-
-    def _find_phase(self, name: str) -> int | None:
-        """Return when a phase began."""
-        return next((event.time for event in self._events.log.select(PhaseBegan) if event.phase == name), None)
 
     def _measure_s(self, since_ns: int) -> float:
         return (self._events.now() - since_ns) / SECOND

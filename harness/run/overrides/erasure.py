@@ -6,22 +6,18 @@ import posixpath
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
-from typing import Any, NamedTuple
-
-import msgspec
+from typing import NamedTuple
 
 from splitbrain.harness.clusters.attached.data_folders import SHARED_FOLDER, is_within
 from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.disks_folders import get_target, list_tmpfs_points
 from splitbrain.harness.clusters.docker.copies.networks import count_replicas
-from splitbrain.harness.clusters.docker.launches import LAUNCHES_EVENT
-from splitbrain.harness.core.events import collection
-from splitbrain.harness.core.events.projects import ServiceLaunch
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.projects import CopyAttached, Launches, ServiceLaunch
 from splitbrain.harness.core.events.subject import Subject
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.writers import FixWriter, list_writers
 
-Events = Mapping[str, Mapping[str, Any]]  # the last one of each name
 IN_LAYER = "{folder} is in no volume"
 IN_TMPFS = "{folder} is in a tmpfs"
 IN_MEMORY = "the data is only in memory"
@@ -72,16 +68,17 @@ class Storage:
         launches = read_launches(events).values()
         self.containers |= Counter(launch.service for launch in launches)
         self.launches |= {launch.service: launch for launch in launches}
-        self._added |= events.get("copy", {}).get("added_volumes", {})
-        subject = events.get("subject", {})
-        self.subjects += collection.Events(events.values()).select(Subject)
-        self.named_by_host.update(subject.get("named_by_host", ()))
-        for service, folders in subject.get("data_folders", {}).items():
-            if service not in subject["with_data"]:
+        if copy := events.last(CopyAttached):
+            self._added |= copy.added_volumes
+        subject = events.last(Subject) or Subject()
+        self.subjects.append(subject)
+        self.named_by_host.update(subject.named_by_host)
+        for service, folders in subject.data_folders.items():
+            if service not in (subject.with_data or ()):
                 self._without_data.add(service)
                 continue
             self._observed.setdefault(service, set()).update(folders)
-            if subject.get("cache"):
+            if subject.cache:
                 self._in_memory.add(service)
 
     def list_losses(self, service: Replaced) -> Iterator[Loss]:
@@ -159,7 +156,8 @@ class Storage:
 
 def read_launches(events: Events) -> dict[str, ServiceLaunch]:
     """Return node -> how its container was started."""
-    return msgspec.convert(events.get(LAUNCHES_EVENT, {}).get("nodes", {}), dict[str, ServiceLaunch])
+    launches = events.last(Launches)
+    return launches.nodes if launches else {}
 
 
 def _choose_saved_path(service: Replaced, outermost: str, folder: str, mounts: Collection[str]) -> str:

@@ -13,14 +13,16 @@ import msgspec
 
 from splitbrain.harness.check.remedies.fixes import list_companions
 from splitbrain.harness.check.remedies.restart_policies import explain_unsafe_policy
-from splitbrain.harness.core.events import collection
+from splitbrain.harness.core.events.cluster import NodesApart
+from splitbrain.harness.core.events.collection import Events
+from splitbrain.harness.core.events.projects import ComposeFiles
 from splitbrain.harness.core.fixes import Change, Fix, Override
 from splitbrain.harness.core.masking import MASK
 from splitbrain.harness.core.protocols.applying import APPLY
 from splitbrain.harness.core.restarts import RESTART_PROGRAM
 from splitbrain.harness.run.overrides.command import format_command
 from splitbrain.harness.run.overrides.draft import OVERRIDE_FILE, Draft, Edit, EditedFix, make_draft
-from splitbrain.harness.run.overrides.erasure import Events, Storage, read_launches
+from splitbrain.harness.run.overrides.erasure import Storage, read_launches
 from splitbrain.harness.run.overrides.errors import Unwritable
 from splitbrain.harness.run.overrides.project import Project
 from splitbrain.harness.run.overrides.writers import find_writer
@@ -43,7 +45,7 @@ def write_override(
     `all_parts` tell where the services keep their data, since a restart policy also recreates those that have passed.
     """
     plan = plan.after_change()  # the fixes are for the project that the rows have seen
-    runs = list(map(_read_last_events, dict.fromkeys(part.path for part in (*all_parts, *parts))))
+    runs = [read_events(Path(run, "events.jsonl")) for run in dict.fromkeys(part.path for part in (*all_parts, *parts))]
     storage = Storage(runs)
     override = Override()
     copy_plan, project, draft = plan, None, None
@@ -89,12 +91,8 @@ def _check_policy(change: Change, runs: Sequence[Events], written: Sequence[Edit
     """Raise Unwritable for a restart policy with which a crash would lose more data than before."""
     if not _is_policy(change):
         return
-    if why := explain_unsafe_policy(change, [collection.Events(run.values()) for run in runs], [fix.action for fix in written]):
+    if why := explain_unsafe_policy(change, runs, [fix.action for fix in written]):
         raise Unwritable(why)
-
-
-def _read_last_events(run: str) -> Events:
-    return {event["event"]: event for event in read_events(Path(run, "events.jsonl"))}
 
 
 def _list_fixes(parts: Sequence[Results]) -> Iterator[tuple[Fix, Events]]:
@@ -104,28 +102,27 @@ def _list_fixes(parts: Sequence[Results]) -> Iterator[tuple[Fix, Events]]:
         if not (part.fixes or part.cures):
             continue
         events = read_events(Path(part.path, "events.jsonl"))
-        by_name = {event["event"]: event for event in events}
-        services = {node: launch.service for node, launch in read_launches(by_name).items()}
-        for fix in (*part.fixes, *list_companions(part.fixes, collection.Events(events)), *part.cures):
+        services = {node: launch.service for node, launch in read_launches(events).items()}
+        for fix in (*part.fixes, *list_companions(part.fixes, events), *part.cures):
             key = (fix.action, fix.change, fix.options, {services.get(node) for node in fix.nodes})
             if key not in seen:
                 seen.append(key)
-                yield fix, by_name
+                yield fix, events
 
 
 def _plan_copy(plan: Plan, events: Events) -> Plan:
     """Return the plan for a copy of the tested project. An override is never tried on a running one."""
     if plan.compose_files:
         return plan
-    origin = events.get("compose-files", {})
-    if not origin.get("files"):
+    origin = events.last(ComposeFiles)
+    if origin is None or not origin.files:
         raise Unwritable("the Compose files of these containers are not known")
     return msgspec.structs.replace(
         plan,
         compose="",
-        compose_files=list(map(os.path.abspath, origin["files"])),
-        env_file=list(map(os.path.abspath, origin["env_files"])),
-        project_directory=origin["project_directory"] and os.path.abspath(origin["project_directory"]),
+        compose_files=list(map(os.path.abspath, origin.files)),
+        env_file=list(map(os.path.abspath, origin.env_files)),
+        project_directory=origin.project_directory and os.path.abspath(origin.project_directory),
     )
 
 
@@ -147,7 +144,7 @@ def _list_edits(fix: Fix, change: Change, events: Events) -> list[Edit]:
         raise Unwritable("the path of the configuration has a password in it")
     nodes = list(fix.nodes)
     if find_writer(change.program).changes_all:
-        outside = events.get("apart", {}).get("nodes", {})
+        outside = (events.last(NodesApart) or NodesApart({})).nodes
         nodes += [node for node, launch in launches.items() if launch.program == change.program and node not in (*nodes, *outside)]
     return [Edit(launches[node].service, launches[node], change) for node in nodes]
 

@@ -16,7 +16,7 @@ from splitbrain.harness.core.protocols.points import MIN_PLACES_LIMIT_S, PLACES
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.protocols.target import Target, get_limitations
 from splitbrain.harness.run.planning.reach import COPY_STEP
-from splitbrain.harness.store.events import EventLog, load_events
+from splitbrain.harness.store.events import EventLog, read_events
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import has_database
 
@@ -67,7 +67,7 @@ def check_traced_start(logs: Path, events: Events) -> None:
 
 def read_start_failure(folder: Path) -> str:
     """Return why the run in this folder has to be made again without tracing, or ""."""
-    failure = load_events(folder / "events.jsonl").first(TracedStartFailed)
+    failure = read_events(folder / "events.jsonl").first(TracedStartFailed)
     return failure.says if failure else ""
 
 

@@ -107,7 +107,7 @@ def _find_violation(copy: Path, logs: Path) -> EarlyViolation:
 
     request = CheckRequest(budget=Budget(timeout_s=CHECK_TIMEOUT_S / 2), allow_code=True)  # the copy is of our own run
     case = read_case(copy, request)
-    case.context.logs, case.context.service_lines = RunLogs(logs), ServiceLines(logs, case.context.events)
+    case.context.logs, case.context.service_lines = RunLogs(logs), ServiceLines(logs, case.context.log)
     client_specs = case.clients_only().specs  # nodes that are down and faults not yet injected mean nothing before the end
     inside_specs = [spec for spec in case.specs if spec.name in (*INSIDE_CHECKERS, "unexpected-exit")]
     if not any(op.is_client for op in case.history.ops):

@@ -31,7 +31,7 @@ def take_down(**services):
     roles = {f"n{number}": name for number, name in enumerate(services, 1)}
     serving = [node for node, name in roles.items() if name.startswith("db")]
     events = Events([Nodes(list(roles), roles, serving=serving), ProjectDown(ProjectStorage(services))])
-    return read_erasure(events), events
+    return read_erasure(Events(events)), events
 
 
 def test_each_mount_is_backed_as_in_the_original():
@@ -116,7 +116,7 @@ def test_a_new_host_name_explains_the_failure_although_the_volume_is_kept(folder
     add_volume_fixes(events, results)
     (fix,) = results.fixes
     assert "hostname:" in fix.action
-    assert read_erasure(events).is_total is bool(folders)
+    assert read_erasure(Events(events)).is_total is bool(folders)
 
 
 def test_a_misplaced_volume_keeps_nothing():

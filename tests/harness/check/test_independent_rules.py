@@ -12,9 +12,6 @@ from splitbrain.harness.check.collecting import collect_evidence
 from splitbrain.harness.check.explaining import histories, runs
 from splitbrain.harness.check.jobs.case import CheckRequest, read_case
 from splitbrain.harness.check.rules import catalog, record_checks
-from splitbrain.harness.core.protocols.copies import MISSING_SETTINGS
-from splitbrain.harness.core.protocols.points import TRACED
-from splitbrain.harness.core.protocols.recreation import RECREATION_DOUBT
 from splitbrain.harness.core.rule_lists import RULE_FAILED
 from splitbrain.harness.core.rulings import ALL, Waiver, decide
 from splitbrain.harness.core.verdict import Reason
@@ -27,14 +24,14 @@ EVENTS = [
     {"event": "crashed", "says": "no disk", "cut_short": True},
     {"event": "stray-load", "address": "elsewhere", "writes": 3},
     {"event": "tracer-lost", "says": "the tracer died"},
-    {"event": TRACED},
+    {"event": "traced"},
     {"event": "figures", "node": "n1", "figures": {"explains_loss": True, "warning": "evicted keys"}},
     {"event": "node-changed", "node": "n1", "took_s": 0, "change": "removed", "basis": "none", "says": "n1 was removed"},
     {"event": "data-discarded", "node": "n1", "says": "n1 lost its emptyDir"},
-    {"event": RECREATION_DOUBT, "says": "a job failed"},
+    {"event": "recreation-doubt", "says": "a job failed"},
     {"event": "change-doubt", "says": "a step needs a terminal"},
     {"event": "gaps", "services": [{"name": "search", "why": "it has no target", "gap": "store"}]},
-    {"event": MISSING_SETTINGS, "service": "db", "says": "its folder could not be read", "hint": "make it readable"},
+    {"event": "missing-settings", "service": "db", "says": "its folder could not be read", "hint": "make it readable"},
 ]
 ALL_EXPLANATIONS = {module: list(module.EXPLANATIONS) for module in (histories, runs)}
 FAILOVER = [{"fault": "partition", "target": "primary-or-one", "shape": "alone", "at": 1, "for": 3}]

@@ -8,7 +8,7 @@ import pytest
 from splitbrain.harness.check.restarts.left_down import add_left_down
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.protocols.impact import Impact
-from splitbrain.harness.core.restarts import POLICIES_EVENT, Host, HostedContainer, RestartPolicy, read_restart_policy
+from splitbrain.harness.core.restarts import Host, HostedContainer, RestartPolicy, read_restart_policy
 from splitbrain.harness.store.results import Results
 
 POWER_CUT = SimpleNamespace(kind="power", in_place=True, value={"nodes": ["n1"]}, impact=Impact(disk="unsynced"))
@@ -16,7 +16,7 @@ POWER_CUT = SimpleNamespace(kind="power", in_place=True, value={"nodes": ["n1"]}
 
 def describe(policy, faults=(), events=(), is_new_engine=True):
     containers = {"shop_db_1": HostedContainer("db", policy, "n1", is_tested=True), "shop_admin_1": HostedContainer("admin", node="n2")}
-    recorded = {"event": POLICIES_EVENT, **msgspec.to_builtins(Host(containers, is_new_engine))}
+    recorded = {"event": "restart-policies", **msgspec.to_builtins(Host(containers, is_new_engine))}
     results = Results(1, "", True)
     add_left_down(results, SimpleNamespace(log=Events([recorded, *events]), servers=["n1"]), SimpleNamespace(faults=faults))
     return results.left_down, results.stays_down, len(results.cures)

@@ -32,7 +32,7 @@ from splitbrain.harness.run.clients.leader_routes import FollowerRefusals
 from splitbrain.harness.run.watchers.active_faults import ActiveFaults
 from splitbrain.harness.run.watchers.primary_watcher import PrimaryWatcher
 from splitbrain.harness.store.admission import Admission
-from splitbrain.harness.store.events import EventLog, load_events, read_events
+from splitbrain.harness.store.events import EventLog, read_events
 from splitbrain.nemeses.schedule.driver import ScheduleDriver
 from splitbrain.nemeses.schedule.node_selectors import resolve_selector
 from splitbrain.targets.program.client import parse_answer
@@ -100,7 +100,7 @@ class WithStorage(WithController):
 @pytest.mark.parametrize(("target", "differs"), [(WithController, False), (WithStorage, True)])
 def test_only_nodes_with_data_are_compared(tmp_path, target, differs):
     run_set_workload(tmp_path, target, LaggingDatabase(0), final_wait=0.1)
-    [compared] = [event for event in read_events(tmp_path / "events.jsonl") if event["event"] == "convergence"]
+    [compared] = [event for event in read_events(tmp_path / "events.jsonl").for_users() if event["event"] == "convergence"]
     assert bool(compared["still"]) == differs
 
 
@@ -114,9 +114,11 @@ class WithArbiter(WithController):
 def test_a_node_that_the_survey_found_to_store_nothing_is_not_compared(tmp_path, monkeypatch, without_data, differs):
     monkeypatch.setattr("tests.harness.lagging_database.NODES", [Node(node.name, node.index, label=f"db-{node.name}") for node in NODES])
     run_set_workload(tmp_path, WithArbiter, LaggingDatabase(0), final_wait=0.1, admission=Admission(without_data=without_data))
-    [compared] = [event for event in read_events(tmp_path / "events.jsonl") if event["event"] == "convergence"]
+    [compared] = [event for event in read_events(tmp_path / "events.jsonl").for_users() if event["event"] == "convergence"]
     assert (bool(compared["still"]), compared["silent"]) == (differs, {})
-    assert not [event for event in read_events(tmp_path / "events.jsonl") if event["event"] == "untested" and "n3" in event["says"]]
+    assert not [
+        event for event in read_events(tmp_path / "events.jsonl").for_users() if event["event"] == "untested" and "n3" in event["says"]
+    ]
 
 
 def test_holders_may_return_the_nodes_that_it_was_given():
@@ -173,7 +175,7 @@ def test_the_leaders_final_read_decides_and_writers_move_there(tmp_path, error, 
         tmp_path, make_leader_only(error), LaggingDatabase(0, lost), consistency="linearizable", time_limit=0.5
     )
     history = read_history(tmp_path / "history.jsonl")
-    context = CheckContext(nodes=NAMES, phases=extract_phases(load_events(tmp_path / "events.jsonl")))
+    context = CheckContext(nodes=NAMES, phases=extract_phases(read_events(tmp_path / "events.jsonl")))
     assert verdict.valid is (not lost) and wait is None and not nodes_without_final("read", 1, history, context)
     writers = {op.process for op in history.ops if op.f == "add" and op.type == "ok"}
     assert writers & {4, 5} and not writers & {1, 2}

@@ -5,7 +5,7 @@ import pytest
 
 from splitbrain.harness.check.remedies.restart_policies import explain_unsafe_policy
 from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.fixes import RISKS_EVENT, Change, FoundRisk, RecordedRisks
+from splitbrain.harness.core.fixes import Change, FoundRisk, RecordedRisks
 from splitbrain.harness.core.restarts import RESTART_PROGRAM
 from splitbrain.targets.redis.fixes import NO_APPEND_ONLY_FILE
 
@@ -15,7 +15,7 @@ def record(nodes=("n1", "n2"), cache=""):
     return [
         {"event": "nodes", "nodes": list(nodes), "roles": dict.fromkeys(nodes, "redis"), "serving": list(nodes)},
         {"event": "subject", "cache": cache},
-        {"event": RISKS_EVENT, **msgspec.to_builtins(risks)},
+        {"event": "risks", **msgspec.to_builtins(risks)},
     ]
 
 

@@ -141,7 +141,9 @@ def test_diff_of_a_kept_run_matches_its_report(tmp_path):
     (difference,) = told["differences"]
     missing = {element for elements in difference["lacks"].values() for element in elements}
     assert convergence["still"] == len(missing) > 0 and convergence["heals"][-1]["equal_after_s"] is None
-    assert next(event for event in read_events(folder / "events.jsonl") if event["event"] == "convergence")["still"] == len(missing)
+    assert next(event for event in read_events(folder / "events.jsonl").for_users() if event["event"] == "convergence")["still"] == len(
+        missing
+    )
     gone = splitbrain("diff", "quorum_store", "--run", folder)
     assert gone.returncode == 254 and "nodes of the local cluster exit with their run" in gone.stderr
 

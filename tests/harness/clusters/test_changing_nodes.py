@@ -85,7 +85,7 @@ def test_a_command_explains_only_the_exits_of_the_nodes_that_it_changed():
     for node in ("n1", "n2"):
         reports.report(UnexpectedExit(node))
     reports.release(["n1"])
-    reports.report("unexpected-exit", {"node": "n1"})
+    reports.report(UnexpectedExit("n1"))
     assert seen == ["n2", "n1"]
 
 

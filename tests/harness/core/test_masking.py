@@ -14,6 +14,7 @@ from splitbrain.harness.cli.app import main
 from splitbrain.harness.clusters.detection import adopt_instance_options
 from splitbrain.harness.core import masking
 from splitbrain.harness.core.errors import UsageError, summarize_error
+from splitbrain.harness.core.events.codec import get_fields
 from splitbrain.harness.core.events.run import PhaseBegan
 from splitbrain.harness.core.masking import mask, mask_option, register_secrets
 from splitbrain.harness.core.op import Op
@@ -103,7 +104,10 @@ def test_masking_keeps_different_values_different_and_names_as_they_are(tmp_path
     events = EventLog(tmp_path / "events.jsonl")
     events.emit(PhaseBegan(phase="final", says="Birch-41x, or final"))
     events.close()
-    assert read_events(tmp_path / "events.jsonl")[1] | {"time": 0} == {"time": 0, "event": "phase", "phase": "final", "says": "***, or ***"}
+    assert get_fields(read_events(tmp_path / "events.jsonl").for_users()[1]) == {
+        "phase": "final",
+        "says": "***, or ***",
+    }
 
 
 def test_free_text_from_environment_and_detected_passwords_are_secrets(monkeypatch):

@@ -2,6 +2,7 @@
 
 import pytest
 
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.node_names import read_node_labels
 from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data
 
@@ -35,5 +36,5 @@ def test_labels_are_applied_to_nested_data():
 
 
 def test_names_come_from_the_runs_events():
-    assert read_node_labels([{"event": "start"}, {"event": "nodes", "nodes": [], "labels": NAMES}]) == NAMES
-    assert read_node_labels([{"event": "nodes", "nodes": ["n1"]}]) == {}
+    assert read_node_labels(Events([{"event": "start"}, {"event": "nodes", "nodes": [], "labels": NAMES}])) == NAMES
+    assert read_node_labels(Events([{"event": "nodes", "nodes": ["n1"]}])) == {}

@@ -38,6 +38,8 @@ def test_sigterm_ends_a_matrix_as_ctrl_c_does(tmp_path):
     assert len(runs) == 2
     for folder in runs:
         assert read_phases(folder)[-6:] == ["heal", "recover", "settle", "final", "down", "end"]
-        assert [event["signal"] for event in read_events(folder / "events.jsonl") if event["event"] == "interrupted"] == [signal.SIGTERM]
+        assert [event["signal"] for event in read_events(folder / "events.jsonl").for_users() if event["event"] == "interrupted"] == [
+            signal.SIGTERM
+        ]
         assert find_marked_pids(f"SPLITBRAIN_RUN={folder.name.rpartition('-')[2]}") == []
     assert read_measurements(tmp_path / "matrix-quorum_store.jsonl", [row]) == [kept]

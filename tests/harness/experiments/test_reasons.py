@@ -3,6 +3,7 @@
 import msgspec
 import pytest
 
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.node_names import read_services
 from splitbrain.harness.core.fixes import Fix
 from splitbrain.harness.core.sweep import Coverage, Missed
@@ -73,4 +74,4 @@ def test_service_name_is_used_only_if_it_means_one_node(services, names):
         "roles": {node: services[each] for node, each in containers.items()},
     }
     assert list(name_services(event["labels"], event["roles"]).values()) == names
-    assert read_services([event, {"event": "cluster", "cluster": "kubernetes"}]) == {}
+    assert read_services(Events([event, {"event": "cluster", "cluster": "kubernetes"}])) == {}

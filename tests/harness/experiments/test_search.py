@@ -20,7 +20,7 @@ from splitbrain.harness.experiments.search.behaviour import bucket_count, extrac
 from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
 from splitbrain.harness.experiments.search.mutation import MAX_FAULTS, mutate_schedule
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.store.events import load_events
+from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan, read_plan
 from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.nemeses.schedule.schedule_file import ScheduleContext, read_schedule
@@ -71,7 +71,7 @@ def test_runs_that_behave_alike_have_equal_features(tmp_path):
         folder = write_stored_run(tmp_path / name, 500)
         (folder / "logs" / "n1").mkdir(parents=True, exist_ok=True)
         (folder / "logs" / "n1" / "service.log").write_text("".join(f"00:00:0{at}.000 {line}\n" for at, line in enumerate(lines, 2)))
-        return extract_features(folder, read_history(folder / "history.jsonl"), load_events(folder / "events.jsonl"))
+        return extract_features(folder, read_history(folder / "history.jsonl"), read_events(folder / "events.jsonl"))
 
     first = of("a", ["became leader at term 2", "lost 3 peers"])
     assert first == of("b", ["became leader at term 9", "lost 2 peers"])
@@ -99,7 +99,7 @@ def test_startup_lines_and_order_within_a_burst_are_not_features(tmp_path):
         for node, lines in (("n1", n1), ("n2", n2)):
             (folder / "logs" / node).mkdir(exist_ok=True)
             (folder / "logs" / node / "service.log").write_text("".join(f"00:00:{line}\n" for line in lines))
-        return extract_features(folder, read_history(folder / "history.jsonl"), load_events(folder / "events.jsonl"))
+        return extract_features(folder, read_history(folder / "history.jsonl"), read_events(folder / "events.jsonl"))
 
     first = of("a", ["00.500 starts slowly", "03.000 cut", "03.010 votes"], ["03.020 leads"])
     assert first == of("b", ["03.000 cut", "03.020 votes"], ["03.010 leads"])

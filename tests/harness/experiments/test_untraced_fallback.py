@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.core.protocols.points import POINT_EFFECT, TRACED_START_FAILED
+from splitbrain.harness.core.protocols.points import POINT_EFFECT
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.experiments.assessment.parts import set_up_episodes
 from splitbrain.harness.store.plan import Plan
@@ -17,7 +17,7 @@ def make_plan():
 
 @pytest.mark.parametrize(
     ("event", "is_interrupted", "expected"),
-    [(TRACED_START_FAILED, False, [True, False]), (TRACED_START_FAILED, True, [True]), ("note", False, [True])],
+    [("traced-start-failed", False, [True, False]), ("traced-start-failed", True, [True]), ("note", False, [True])],
 )
 def test_a_run_starts_again_untraced_only_if_tracing_ended_it(tmp_path, monkeypatch, event, is_interrupted, expected):
     traced, folder = [], tmp_path / "run"

@@ -27,7 +27,7 @@ S = 1_000_000_000
 
 def read_case_of(folder):
     """Return the case of a run folder that has only a history and events."""
-    events = read_events(folder / "events.jsonl")
+    events = read_events(folder / "events.jsonl").for_users()
     return Case(str(folder), read_history(folder / "history.jsonl"), [], build_run_context(False, Events.of(events), [], [], ""))
 
 

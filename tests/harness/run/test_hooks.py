@@ -44,7 +44,7 @@ def test_bug_in_in_sync_falls_back_to_repeated_reads(tmp_path):
 
     _, wait, _, _ = run_set_workload(tmp_path, Wrong, LaggingDatabase(0.3), final_wait=3.0)
     assert wait["how"] == "reads"
-    (failed,) = [event for event in read_events(tmp_path / "events.jsonl") if event["event"] == "hook-failed"]
+    (failed,) = [event for event in read_events(tmp_path / "events.jsonl").for_users() if event["event"] == "hook-failed"]
     assert "in_sync failed" in failed["says"] and "TypeError" in failed["says"]
 
 

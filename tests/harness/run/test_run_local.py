@@ -74,9 +74,9 @@ def test_partition_shows_the_anomaly_and_the_run_is_stored(mode, tmp_path):
     assert there <= {path.name for path in folder.iterdir()}
     assert not (folder / "work").exists()
     assert "recovered" in (folder / "logs" / "n1" / "service.log").read_text()
-    cluster = next(event for event in read_events(folder / "events.jsonl") if event["event"] == "cluster")
+    cluster = next(event for event in read_events(folder / "events.jsonl").for_users() if event["event"] == "cluster")
     assert cluster["mode"] == mode
-    offsets = [event["nodes"] for event in read_events(folder / "events.jsonl") if event["event"] == "offset"]
+    offsets = [event["nodes"] for event in read_events(folder / "events.jsonl").for_users() if event["event"] == "offset"]
     assert len(offsets) >= 4 and all(
         set(seen) == {"n1", "n2", "n3"} and all(low <= 1 and high >= -1 for low, high in seen.values()) for seen in offsets
     )

@@ -10,7 +10,6 @@ from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.cluster import Nodes
 from splitbrain.harness.core.events.projects import Backing, ProjectDown, ProjectStorage, ServiceStorage
 from splitbrain.harness.core.events.recovery import NotRecovered
-from splitbrain.harness.core.protocols.recreation import SET_UP_AGAIN
 from splitbrain.harness.run.recovery import second_set_up
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
@@ -61,7 +60,7 @@ def list_kinds(events):
 
 def test_an_empty_system_gets_the_command_and_then_the_set_up_of_its_target(bring_up):
     steps, events = bring_up(ERASED, ERASED)
-    assert (steps, list_kinds(events)) == (["command", "set_up"], ["warning", SET_UP_AGAIN])
+    assert (steps, list_kinds(events)) == (["command", "set_up"], ["warning", "set-up-again"])
 
 
 def test_a_system_with_data_gets_neither_and_is_told_so_only_if_it_stays_broken(bring_up):
@@ -74,7 +73,7 @@ def test_a_system_with_data_gets_neither_and_is_told_so_only_if_it_stays_broken(
 @pytest.mark.parametrize("storage", [WITHOUT_POLICY, ERASED])
 def test_a_failed_set_up_does_not_withdraw_the_loss(bring_up, storage):
     _, events = bring_up(storage, error=SetupError("it failed"))
-    assert list_kinds(events) == ["warning", SET_UP_AGAIN]
+    assert list_kinds(events) == ["warning", "set-up-again"]
 
 
 def test_behind_a_proxy_one_client_connects_directly_to_create_the_tables(bring_up):

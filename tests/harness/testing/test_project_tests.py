@@ -169,7 +169,7 @@ def test_interrupting_a_test_interrupts_and_heals_its_run(tmp_path):
             sb.run(tmp_path / "forgetful.py", nodes=1, healthy=0.5, time_limit=60, store=tmp_path / "store")
     finally:
         signal.signal(signal.SIGUSR1, before)
-    events = read_events(find_only_run(tmp_path / "store") / "events.jsonl")
+    events = read_events(find_only_run(tmp_path / "store") / "events.jsonl").for_users()
     assert "interrupted" in {event["event"] for event in events} and read_phases(find_only_run(tmp_path / "store"))[-1] == "end"
 
 

@@ -5,6 +5,7 @@ import time
 import pytest
 
 from splitbrain.harness.check.explanations.log_evidence import MAX_QUOTE_LENGTH, select_relevant_lines
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.util.log_tail import quote_log
 from splitbrain.harness.run.watchers.absent_node import LogReader
 from splitbrain.harness.store.logs import MAX_READ_BYTES, LogLine, ServiceLines
@@ -80,14 +81,14 @@ def test_lines_are_found_by_arrival_time(tmp_path, since):
     for node in ("n1", "n2"):
         write_log(tmp_path, node, lines, since)
     events = [{"event": "start", "time": 0, "wall_ns": (20_000 * 86400 + since) * S}, {"event": "phase", "phase": "end", "time": 200 * S}]
-    found = list(ServiceLines(tmp_path, events).between(120 * S, 120 * S + S // 20))
+    found = list(ServiceLines(tmp_path, Events(events)).between(120 * S, 120 * S + S // 20))
     assert [(line.node, line.text.split()[1]) for line in found] == [(n, str(at)) for n in ("n1", "n2") for at in range(12_000, 12_006)]
     assert found[0].time == 120 * S
 
 
 def test_no_reader_of_a_log_quotes_its_colours(tmp_path):
     write_log(tmp_path, "n1", [(1, "\x1b[31m[error] refused\x1b[0m")])
-    lines = ServiceLines(tmp_path, [{"event": "start", "time": 0, "wall_ns": 12 * 3600 * S}])
+    lines = ServiceLines(tmp_path, Events([{"event": "start", "time": 0, "wall_ns": 12 * 3600 * S}]))
     assert [line.text for line in (*lines.between(0, 9 * S), *lines.read_node("n1", 0, 9 * S))] == ["[error] refused"] * 2
     assert LogReader(tmp_path / "n1" / "service.log").read() == ["[error] refused"]
     assert quote_log(tmp_path, "n1").endswith('"[error] refused"')
@@ -98,10 +99,10 @@ def test_lines_without_time_are_skipped_and_reading_is_bounded(tmp_path):
     with (tmp_path / "n1" / "service.log").open("ab") as file:
         file.write(b"no time\n" + b"\xff" * 200_000 + b"\n12:00:04.000 four\n12:0")
     start = {"event": "start", "time": 0, "wall_ns": 12 * 3600 * S}
-    assert [line.text for line in ServiceLines(tmp_path, [start]).between(2 * S, 9 * S)] == ["two", "three", "four"]
+    assert [line.text for line in ServiceLines(tmp_path, Events([start])).between(2 * S, 9 * S)] == ["two", "three", "four"]
     # in a run of a day or more, times of day are ambiguous
-    assert not list(ServiceLines(tmp_path, [start, {"event": "phase", "phase": "end", "time": 86400 * S}]).between(0, 9 * S))
-    assert not list(ServiceLines(tmp_path, []).between(0, 9 * S))
-    lines = ServiceLines(tmp_path, [start])
+    assert not list(ServiceLines(tmp_path, Events([start, {"event": "phase", "phase": "end", "time": 86400 * S}])).between(0, 9 * S))
+    assert not list(ServiceLines(tmp_path, Events([])).between(0, 9 * S))
+    lines = ServiceLines(tmp_path, Events([start]))
     lines._budgets = dict.fromkeys(lines._budgets, 20)
     assert len(list(lines.between(0, 9 * S))) < 3 < MAX_READ_BYTES

@@ -5,7 +5,6 @@ import pytest
 import splitbrain as sb
 from splitbrain.harness.check.losses.write_fates import find_fates
 from splitbrain.harness.check.timeline.timeline import Timeline
-from splitbrain.harness.core.write_samples import SAMPLE_EVENT
 from splitbrain.harness.report.kinds import make_report
 from testkit.checkers.histories_availability import LOSE, NODES, REFUSE, SimulatedRun, isolate, to_ns
 
@@ -22,7 +21,7 @@ def lose_and_check(run, folder, max_loss=None, down=(0, 0), missed_at=10):
     if missed_at:
         missing = [next(op.index for op in run.ops if (op.type, op.f) == ("ok", "add") and op.time > to_ns(6))]
         run.emit(
-            missed_at, SAMPLE_EVENT, began=to_ns(missed_at), ended=to_ns(missed_at + 0.1), present=[], missing=missing, is_complete=True
+            missed_at, "writes-sampled", began=to_ns(missed_at), ended=to_ns(missed_at + 0.1), present=[], missing=missing, is_complete=True
         )
     return sb.check(run.store(folder / "run"), **({"max_loss": max_loss} if max_loss else {})).results
 
@@ -94,7 +93,7 @@ def test_a_sample_that_shows_the_first_lost_write_after_the_rejoin_clears_the_fi
     run.finish()
     early = [next(op.index for op in run.ops if (op.type, op.f) == ("ok", "add") and op.time > to_ns(6))]
     for at, present, missing in ((12, early, []), (26, [], early)):
-        run.emit(at, SAMPLE_EVENT, began=to_ns(at), ended=to_ns(at + 0.1), present=present, missing=missing, is_complete=True)
+        run.emit(at, "writes-sampled", began=to_ns(at), ended=to_ns(at + 0.1), present=present, missing=missing, is_complete=True)
     results = sb.check(run.store(tmp_path / "run")).results
     assert [(bool(row.lost), row.maybe_lost) for row in results.availability] == [(False, 0), (True, 0)]
     assert dict(make_report(results).list_brief_parts())["timeline"].endswith("; found missing at 26.1 s")
@@ -163,7 +162,7 @@ def test_a_fault_that_ended_just_before_the_first_lost_write_has_no_share_in_a_l
     run = SimulatedRun().inject("kill", 3, 4, nodes=["n2"], rejoins={"n2": 4}).inject("kill", 10, 12, nodes=NODES)
     run.add_load(lambda at, *_: LOSE if 4.2 <= at < 10 else REFUSE if 10 <= at < 12 else None).finish()
     present = [next(op.index for op in run.ops if (op.type, op.f) == ("ok", "add") and op.time > to_ns(4.3))]
-    run.emit(8, SAMPLE_EVENT, began=to_ns(8), ended=to_ns(8.1), present=present, missing=[], is_complete=True)
+    run.emit(8, "writes-sampled", began=to_ns(8), ended=to_ns(8.1), present=present, missing=[], is_complete=True)
     first, crash = sb.check(run.store(tmp_path / "run")).results.availability
     assert (first.lost, first.maybe_lost, crash.lost_in_doubt) == (0, 0, 0)
     assert crash.lost > 0

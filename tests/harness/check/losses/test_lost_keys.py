@@ -6,8 +6,7 @@ import pytest
 
 import splitbrain as sb
 from splitbrain.checkers.staleness.checker import Staleness
-from splitbrain.harness.core.protocols.recreation import RECREATION_DOUBT
-from splitbrain.harness.core.write_doubts import DOUBT_EVENT, INCOMPLETE
+from splitbrain.harness.core.write_doubts import INCOMPLETE
 from splitbrain.harness.report.summary import describe_headline
 from testkit.checkers.histories_availability import store_register_run
 
@@ -41,7 +40,7 @@ def add_event(folder, event):
         {"event": "stray-load", "address": "elsewhere", "writes": 3},
         {"event": "figures", "node": "n1", "figures": {"explains_loss": True, "warning": "evicted keys"}},
         {"event": "data-discarded", "node": "n1", "says": "n1 lost its emptyDir"},
-        {"event": RECREATION_DOUBT, "says": "a job failed"},
+        {"event": "recreation-doubt", "says": "a job failed"},
     ],
     ids=lambda event: event["event"],
 )
@@ -51,7 +50,7 @@ def test_what_puts_any_other_loss_in_doubt_does_so_for_a_lost_key(tmp_path, even
 
 
 def test_keys_that_incomplete_reads_lack_are_in_doubt(tmp_path):
-    event = {"event": DOUBT_EVENT, "kind": INCOMPLETE, "says": "n1 was still loading"}
+    event = {"event": "writes-in-doubt", "kind": INCOMPLETE, "says": "n1 was still loading"}
     results = sb.check(add_event(store_register_run(tmp_path, [1, 1, 1], promised="sequential"), event)).results
     assert results.checkers["lost-keys"]["valid"] == "unknown" and "still loading" in results.reason
 

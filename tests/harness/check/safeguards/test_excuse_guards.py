@@ -13,7 +13,6 @@ from splitbrain.harness.check.rules.discarded_data import DATA_DISCARDED, REPORT
 from splitbrain.harness.check.witnesses import verify
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.protocols.points import TRACER_LOST
 from splitbrain.harness.core.rulings import decide
 from splitbrain.harness.core.verdict import CUT_SHORT, Anomaly, Verdict
 from splitbrain.harness.history.history import History
@@ -135,8 +134,8 @@ def test_a_run_that_was_cut_short_is_never_valid_but_keeps_its_violations(before
 def test_no_verdict_survives_the_loss_of_the_tracer(verdict):
     verdicts = {"register": verdict}
     assert decide_on(verdicts, [{"event": "restarted", "nodes": ["n1"], "of": 0}]).valid is verdict.valid
-    results = decide_on(verdicts, [{"event": TRACER_LOST, "says": "the tracer died"}])
-    assert (results.valid, list_codes(results), results.anomalies) == ("unknown", [TRACER_LOST], [])
+    results = decide_on(verdicts, [{"event": "tracer-lost", "says": "the tracer died"}])
+    assert (results.valid, list_codes(results), results.anomalies) == ("unknown", ["tracer-lost"], [])
 
 
 def doubt(verdict, is_printed=False, unprinted="", unsettled=()):

@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.harness.check.interface.protocol import CheckContext
-from splitbrain.harness.core.protocols.points import TRACED
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.store.logs import STAMP_LENGTH, RunLogs, ServiceLines
 from testkit.harness.decisions import decide_on
@@ -29,6 +29,6 @@ def test_an_exit_is_a_finding_unless_tracing_explains_it(tmp_path, line, second,
     events = [{"event": "start", "time": 0, "wall_ns": 0}, {"event": "unexpected-exit", "time": 30 * 10**9, "node": "n1"}]
     events.insert(1, {"event": "rejoined", "time": 10 * 10**9, "node": "n1", "of": 0})  # a call that the node survived explains nothing
     if is_traced:
-        events.insert(1, {"event": TRACED, "time": 1})
-    context = CheckContext(events=events, logs=RunLogs(tmp_path), service_lines=ServiceLines(tmp_path, events))
+        events.insert(1, {"event": "traced", "time": 1})
+    context = CheckContext(events=events, logs=RunLogs(tmp_path), service_lines=ServiceLines(tmp_path, Events(events)))
     assert decide_on({"exits": Verdict(False)}, context=context).valid == valid

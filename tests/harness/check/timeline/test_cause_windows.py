@@ -10,9 +10,7 @@ from splitbrain.harness.check.explanations.circumstances import annotate_causes
 from splitbrain.harness.check.known.known_findings import _coincides_with_faults, match_known_finding
 from splitbrain.harness.check.losses.write_fates import find_fates
 from splitbrain.harness.check.timeline.timeline import Timeline
-from splitbrain.harness.core.protocols.node_changes import NODE_CHANGED
 from splitbrain.harness.core.verdict import Anomaly, Example
-from splitbrain.harness.core.write_samples import SAMPLE_EVENT
 from splitbrain.harness.report.cause import describe_cause
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.report.page.costs import build_cost_table
@@ -63,7 +61,7 @@ def test_without_samples_all_candidates_are_named_and_none_is_cleared(tmp_path):
 
 
 def test_a_damaged_sample_costs_only_the_blame(tmp_path):
-    results, parts = check(CulpritRun("empty", 0).emit(9, SAMPLE_EVENT, present=3).store_as("write-once", tmp_path / "run"))
+    results, parts = check(CulpritRun("empty", 0).emit(9, "writes-sampled", present=3).store_as("write-once", tmp_path / "run"))
     assert results.valid is False and " when " not in parts["INVALID"]
 
 
@@ -93,7 +91,7 @@ def test_a_deposed_primary_answers_for_what_it_loses_after_the_first_miss(tmp_pa
     run = SimulatedRun().inject("partition", 5, 8, rejoins={"n1": 15}, **isolate("n1")).inject("pause", 20, 21, nodes=["n2"])
     run.add_load(lambda at, node, *_: LOSE if node == "n1" and 5 <= at < 15 else None).finish()
     missing = [next(op.index for op in run.ops if (op.type, op.node) == ("ok", "n1") and op.time > to_ns(6))]
-    run.emit(13, SAMPLE_EVENT, began=to_ns(13), ended=to_ns(13.1), present=[], missing=missing, is_complete=True)
+    run.emit(13, "writes-sampled", began=to_ns(13), ended=to_ns(13.1), present=[], missing=missing, is_complete=True)
     assert check(run.store(tmp_path / "run"))[1]["INVALID"].endswith("lost when n1 was isolated")
 
 
@@ -238,7 +236,7 @@ def test_a_fault_acts_until_its_node_has_rejoined_and_damage_for_ever(tmp_path, 
 def test_where_reads_may_be_stale_only_a_sample_of_all_nodes_ends_a_window(is_complete):
     run = CulpritRun("empty", 0)
     for event in run.events:
-        if event["event"] == SAMPLE_EVENT:
+        if event["event"] == "writes-sampled":
             event["is_complete"] = is_complete
     history, context = run.finish()
     context.expected = "eventual"
@@ -269,7 +267,7 @@ def test_a_known_finding_of_another_anomaly_needs_its_fault_to_have_begun(later_
 @pytest.mark.parametrize(("node", "removed_s", "can_act"), [("n1", 7, False), ("n1", 16, True), ("n2", 7, True)])
 def test_a_fault_acts_no_longer_once_its_absent_node_is_removed(tmp_path, node, removed_s, can_act):
     run = SimulatedRun().inject("kill", 5, 6, rejoins={"n1": None}, nodes=["n1"])
-    run.emit(removed_s, NODE_CHANGED, node=node, change="removed", basis="api", took_s=0, says="")
+    run.emit(removed_s, "node-changed", node=node, change="removed", basis="api", took_s=0, says="")
     results, _ = check(run.add_load(lambda at, *_: LOSE if 14 <= at < 15 else None).store(tmp_path / "run"))
     assert bool(results.at_end[0].lost[0].candidates) == can_act
 
@@ -324,7 +322,7 @@ def lose_across_failovers(missed_at=14, second=(11, 13, 24), second_node="n2", s
         began, ended = to_ns(missed_at), to_ns(missed_at + 0.1)
         later = next(op.index for op in run.ops if (op.type, op.node) == ("ok", "n2") and op.time > to_ns(13.1))
         present = [later] if shows_later_write else []
-        run.emit(missed_at, SAMPLE_EVENT, began=began, ended=ended, present=present, missing=missing, is_complete=True)
+        run.emit(missed_at, "writes-sampled", began=began, ended=ended, present=present, missing=missing, is_complete=True)
     return run
 
 

@@ -133,13 +133,15 @@ def test_a_violation_counts_only_if_it_precedes_discarded_data(anomaly, valid):
     )
     verdicts = {"main": Verdict(False, anomalies=[anomaly], counts={anomaly.type: 1}), "other": Verdict(True)}
     assert decide_on(verdicts, history=history).valid is False
-    after = decide_on(verdicts, [{"event": "data-discarded", "time": 10 * SECOND, "says": "n1 lost its emptyDir"}], history=history)
+    after = decide_on(
+        verdicts, [{"event": "data-discarded", "time": 10 * SECOND, "node": "n1", "says": "n1 lost its emptyDir"}], history=history
+    )
     assert (after.valid, after.checkers["main"]["valid"], after.checkers["other"]["valid"]) == (valid, valid, True)
     assert valid is False or ("n1 lost its emptyDir" in after.reason and anomaly.type in after.reason)
 
 
 def test_panel_lists_reactions_as_text():
-    events = [{"event": "kubernetes", "time": 2 * SECOND, "reason": "Unhealthy", "says": "n1: probe failed: \x1b[2J"}]
+    events = [{"event": "kubernetes", "time": 2 * SECOND, "node": "n1", "reason": "Unhealthy", "says": "n1: probe failed: \x1b[2J"}]
     (shown,) = panel(RunData(Results(1, "", True), events))
     assert shown.short == ["Kubernetes reacted: Unhealthy 1"] and "2.0 s" in shown.full[0] and "\x1b" not in shown.full[0]
     assert not list(panel(RunData(Results(1, "", True), [])))

@@ -151,7 +151,7 @@ def test_lost_connection_is_reported_and_leaves_nothing(hosts, tmp_path):
     assert wait_until_false(lambda: b'"host-lost"' not in (folder / "events.jsonl").read_bytes(), 15)
     out, err = process.communicate(timeout=60)
     assert "Traceback" not in err and process.returncode == 2, err
-    lost = [event for event in read_events(folder / "events.jsonl") if event["event"] == "host-lost"]
+    lost = [event for event in read_events(folder / "events.jsonl").for_users() if event["event"] == "host-lost"]
     assert [event["node"] for event in lost] == ["n2"] and "connection to n2 was lost" in lost[0]["says"]
     assert "the connection to n2 was lost" in out + err
     assert wait_until_false(hosts.left, 10), hosts.left()
@@ -172,7 +172,7 @@ def test_host_whose_network_fails_cleans_up_and_the_run_ends(hosts, tmp_path, na
         hosts.run(name, f"nft '{CUT_CABLE}'")
         out, err = process.communicate(timeout=240)
         assert process.returncode == 2 and f"the connection to {name} was lost" in out and "Traceback" not in err, out + err
-        assert "final" not in [event.get("phase") for event in read_events(folder / "events.jsonl")]
+        assert "final" not in [event.get("phase") for event in read_events(folder / "events.jsonl").for_users()]
         assert wait_until_false(hosts.left, 240), hosts.left()
     finally:
         process.kill()

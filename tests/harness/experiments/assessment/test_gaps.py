@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from splitbrain import Container, Node
 from splitbrain.harness.check.rules.gaps import doubt_gaps
 from splitbrain.harness.cli.main import main
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.protocols.cluster import ExcludedContainer
 from splitbrain.harness.core.protocols.copies import NO_VOLUME, Copy
 from splitbrain.harness.core.rulings import decide
@@ -21,7 +22,6 @@ from splitbrain.harness.report.assessment.headline import write_headline
 from splitbrain.harness.run.preparation import startup, survey
 from splitbrain.harness.run.preparation.subject import record_subject
 from splitbrain.harness.store.results import Results
-from testkit.harness.stored_events import collect_by_tag
 from tests.harness.experiments.assessment import imitated_assessment
 from tests.harness.experiments.assessment.imitated_assessment import ALONE, BROKEN, COPY, HEALTHY, LOSS, RUNNING, read_results
 from tests.harness.gated_project import IN_MEMORY
@@ -56,9 +56,9 @@ def run_gaps(project, monkeypatch):
     decisions, complete_run = [], single_run.complete_run
 
     def record_and_complete(run):
-        events = {}
-        record_subject(run.decision, "", SimpleNamespace(emit=collect_by_tag(events)))
-        decisions.append(decide(doubt_gaps(SimpleNamespace(find_event=events.get))))
+        events = []
+        record_subject(run.decision, "", SimpleNamespace(emit=events.append))
+        decisions.append(decide(doubt_gaps(SimpleNamespace(events=Events(events)))))
         return complete_run(run)
 
     monkeypatch.setattr(single_run, "complete_run", record_and_complete)

@@ -10,7 +10,7 @@ from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.exits import StartFailed
 from splitbrain.harness.core.events.faults import FaultRequest, FaultsRequested
 from splitbrain.harness.core.events.recovery import NotRecovered
-from splitbrain.harness.core.events.run import Warned
+from splitbrain.harness.core.events.run import RunLost, Warned
 from splitbrain.harness.core.protocols.fault import Outcome
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import Call
@@ -259,11 +259,11 @@ def repeat(world, tmp_path):
     async def repeat():
         await single.run_single_crash(world.runner)
         assert [each.args[0] for each in world.events.phase.mock_calls] == ["healthy", "fault", "heal", "final"]
-        assert world.events.emit.mock_calls[0].args[1]["workload"] == []  # so the workload's conditions do not apply
+        assert world.events.emit.mock_calls[0].args[0].declared.workload == []  # so the workload's conditions do not apply
         assert world.runner.session.close.called and (tmp_path / SCENE_FILE).exists()
         invoked, healed = world.runner.session.ops[-2:]
         assert (invoked.process, invoked.type, invoked.f, invoked.value, healed.f) == ("nemesis", "invoke", "heal", {"of": "all"}, "heal")
-        return [each.args[1]["says"] for each in world.events.emit.mock_calls if each.args[0] == "lost"], healed
+        return [each.args[0].says for each in world.events.emit.mock_calls if isinstance(each.args[0], RunLost)], healed
 
     return repeat
 

@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from splitbrain.harness.core.events.faults import IdleLine
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
@@ -41,7 +42,7 @@ def test_the_schedule_is_stored_after_a_completion_but_not_after_each(tmp_path):
 
 
 def test_an_early_end_explains_an_idle_line_unless_it_has_another_reason(tmp_path):
-    lines = [{"line": 0}, {"line": 1, "point": "fsync"}, {"line": 2, "skipped": "no primary"}]
+    lines = [IdleLine(0), IdleLine(1, point=True), IdleLine(2, skipped=True)]
     record = ScheduleRecord(SimpleNamespace(idle=lambda ops: lines), tmp_path / "schedule.toml", lambda: 0)
     assert record.list_idle_lines(has_ended_early=False) == lines
     assert record.list_idle_lines(has_ended_early=True) == lines[1:]

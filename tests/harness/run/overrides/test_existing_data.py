@@ -43,7 +43,7 @@ def make_stored_part(change=CAREFUL, folder="/data", mounts=(), added=None, cach
     points = dict.fromkeys([*mounts, *filter(None, [added])], False) | dict.fromkeys(tmpfs, True)
     events = [{"event": "subject", "with_data": ["db"], "data_folders": {"db": [folder]}, "cache": cache}]
     if added:
-        events.append({"event": "copy", "added_volumes": {"db": {added: [folder]}}})
+        events.append({"event": "copy", "id": "abc123", "added_volumes": {"db": {added: [folder]}}})
     return make_part(change, launch | {"mounts": points}, ["db"] * containers, events=events)
 
 
@@ -254,7 +254,7 @@ def test_nothing_is_unpacked_in_a_read_only_root(folder, saved):
 
 def test_the_mounts_of_a_service_that_is_no_node_are_not_written_into():
     write_compose(Path(), {"db": {}, "app": {"volumes": [{"type": "bind", "source": "/host", "target": "/app/code"}]}})
-    copy = {"event": "copy", "added_volumes": {"app": {"/app": ["/app/data"]}}}
+    copy = {"event": "copy", "id": "abc123", "added_volumes": {"app": {"/app": ["/app/data"]}}}
     override = write(make_part(Change("restart", ("app=always",)), events=[copy]))
     assert {step.folder for step in override.steps} == {"", "/app/data"}
 

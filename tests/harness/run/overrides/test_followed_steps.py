@@ -69,7 +69,7 @@ def follow(override):
 @pytest.mark.parametrize("has_new_volume", [False, True])
 def test_each_server_starts_with_its_own_data_and_no_volume_is_lost(folders, has_new_volume):
     subject = {"event": "subject", "with_data": list(folders), "data_folders": {name: [folder] for name, folder in folders.items()}}
-    copy = {"event": "copy", "added_volumes": {name: {folder: [folder]} for name, folder in folders.items()}}
+    copy = {"event": "copy", "id": "abc123", "added_volumes": {name: {folder: [folder]} for name, folder in folders.items()}}
     part = make_part(services=folders, events=[subject, copy])
     if has_new_volume:
         part.fixes.append(Fix("", "Mount one", nodes=["n1"], change=Change("volume", ("/data",))))

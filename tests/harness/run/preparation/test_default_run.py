@@ -16,7 +16,7 @@ from splitbrain.harness.core.events.faults import EpisodeBegan
 from splitbrain.harness.core.events.load import WritesSampled
 from splitbrain.harness.core.events.run import EarlyViolation
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
-from splitbrain.harness.core.protocols.schedule import EPISODE_EVENT, EPISODES_EVENT, ScheduleCluster, ScheduleRequest
+from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.write_samples import WriteSample
 from splitbrain.harness.experiments import single_run
 from splitbrain.harness.run.progress import early_end
@@ -77,7 +77,7 @@ def test_a_replay_lasts_as_long_as_the_episodes_did(project):
     folder = project.store_run()
     events = [
         {"time": 5 * 10**9, "event": "phase", "phase": "fault"},
-        {"time": 6 * 10**9, "event": EPISODE_EVENT, "name": "isolate-primary", "T": 1},
+        {"time": 6 * 10**9, "event": "episode", "name": "isolate-primary", "T": 1},
         {"time": 95 * 10**9, "event": "phase", "phase": "heal"},
     ]
     (folder / "events.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events))
@@ -146,7 +146,7 @@ def play_round(tmp_path, monkeypatch):
         monkeypatch.setattr(early_end, "wait_for_violation", wait_for_violation)
         _, events = virtual_time.run(lambda: run_faults(tmp_path, WithoutPrimary, nemesis=["default"], time_limit=1, round_limit=limit_s))
         begins = {event["phase"]: event["time"] / 1e9 for event in events if event["event"] == "phase"}
-        return events, next(event for event in events if event["event"] == EPISODES_EVENT), begins["heal"] - begins["fault"]
+        return events, next(event for event in events if event["event"] == "episodes"), begins["heal"] - begins["fault"]
 
     return play
 

@@ -24,5 +24,5 @@ def test_the_load_stops_and_the_final_reads_are_still_made(anomaly, tmp_path):
     results = run_to_verdict(f"{RUNS[anomaly]} --healthy 1 --time-limit 3600 --seed 1 --stop-on-anomaly", tmp_path, timeout=300)
     folder = Path(results["path"])
     assert results["valid"] is False
-    assert any(event["event"] == "proved" for event in read_events(folder / "events.jsonl"))
+    assert any(event["event"] == "proved" for event in read_events(folder / "events.jsonl").for_users())
     assert "final" in read_phases(folder)

@@ -13,6 +13,7 @@ from splitbrain import Container, Instance, Node
 from splitbrain.harness.check.timeline.intervals import fault_intervals
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.events.exits import MayExit, UnexpectedExit
+from splitbrain.harness.core.events.faults import FaultRequest
 from splitbrain.harness.core.events.run import Overloaded
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.run.workers.attached_load import is_any_server_full
@@ -221,7 +222,7 @@ def test_the_disks_are_never_synced_under_load(tmp_path, monkeypatch):
         writes.append(store.count)
 
     monkeypatch.setattr(PartitioningBackend, "settle_disks", settle_disks, raising=False)
-    monkeypatch.setattr(find("schedules", "driver"), "possible", lambda *_: {"power": {"possible": True, "why": ""}})
+    monkeypatch.setattr(find("schedules", "driver"), "possible", lambda *_: {"power": FaultRequest(possible=True, why="")})
     Run(tmp_path, "set", store)
     assert writes == [0, 0, 1, 1] and store.count > 20
 

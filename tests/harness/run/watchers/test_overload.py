@@ -5,7 +5,7 @@ import pytest
 from splitbrain.checkers.availability import Availability
 from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
-from splitbrain.harness.core.overload import CPU, MEMORY, OVERLOAD_EVENT, describe_overload
+from splitbrain.harness.core.overload import CPU, MEMORY, describe_overload
 from splitbrain.harness.core.util import machine_load
 from splitbrain.harness.core.util.machine_load import CpuLoad, CpuMeter
 from splitbrain.harness.experiments.search.capacity import Capacity, Sample
@@ -83,9 +83,9 @@ def refuse_between(start, end, **options):
 
 
 def judge(checker, run, overload, lacks=CPU, max_outage=""):
-    history, context = run.emit(overload[1], OVERLOAD_EVENT, since=to_ns(overload[0]), lacks=lacks).finish()
+    history, context = run.emit(overload[1], "overloaded", since=to_ns(overload[0]), lacks=lacks).finish()
     context.max_outage = max_outage
-    assert describe_overload(context.events)
+    assert describe_overload(context.log)
     return checker().check(history, context).valid
 
 

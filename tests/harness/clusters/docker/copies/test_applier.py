@@ -11,11 +11,11 @@ from splitbrain.harness.clusters.docker.anonymous_volumes import OWNS
 from splitbrain.harness.clusters.docker.attach import NUMBER, SERVICE
 from splitbrain.harness.clusters.docker.copies import applier, change_steps, waiting
 from splitbrain.harness.core.fix_steps import KEEP_CREATED, LOCK_KEY, Step
-from splitbrain.harness.core.protocols.applying import CHANGE_APPLIED, CHANGE_DOUBT
 from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.copies import Copy, PendingChange
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.targets.redis.server_programs import REDIS_PASSWORD
+from testkit.harness.stored_events import collect_by_tag
 
 SUCCESS = Completed(0, "", "")
 REASON = "the files are those of another version"
@@ -72,7 +72,7 @@ class Rehearsal:
         engine = self.engine
         engine.api.containers, engine.api.inspect_container = self.list_containers, self.inspect_container
         cluster = MagicMock(nodes=[Node("n1", 0, "db", "db")], apart={}, is_hurried=False)
-        cluster.spec.emit, cluster.spec.attach.source.set_up = self.events.__setitem__, ""
+        cluster.spec.emit, cluster.spec.attach.source.set_up = collect_by_tag(self.events), ""
         subject = applier.CopyApplier(engine, copy, cluster, MagicMock(), AsyncMock(), MagicMock(), self.left_down.append)
 
         async def apply():
@@ -102,12 +102,12 @@ def rehearsal(tmp_path, monkeypatch):
 def test_up_gets_the_changed_file_and_the_data_outside_volumes_is_gone(rehearsal):
     events = rehearsal.play()
     assert rehearsal.ups == [("changed", [])]
-    assert events == {CHANGE_APPLIED: {"file": "change.yaml", "recreated": ["db"], "emptied": {"db": "/data was in no volume"}}}
+    assert events == {"change-applied": {"file": "change.yaml", "recreated": ["db"], "emptied": {"db": "/data was in no volume"}}}
 
 
 def test_there_is_no_verdict_if_compose_hands_on_a_volume_that_only_the_copy_has(rehearsal):
     rehearsal.after_up = {"db": make_container("db", "new", "added")}  # as if the new image had VOLUME /data
-    assert "/data in db" in rehearsal.play()[CHANGE_DOUBT]["says"]
+    assert "/data in db" in rehearsal.play()["change-doubt"]["says"]
 
 
 def test_an_anonymous_volume_that_up_leaves_behind_is_removed_with_the_copy(rehearsal):
@@ -119,34 +119,34 @@ def test_an_anonymous_volume_that_up_leaves_behind_is_removed_with_the_copy(rehe
 
 def test_a_container_that_stays_may_keep_such_a_volume(rehearsal):
     rehearsal.after_up = {"web": make_container("web", "new")}
-    assert list(rehearsal.play()) == [CHANGE_APPLIED]
+    assert list(rehearsal.play()) == ["change-applied"]
 
 
 @pytest.mark.parametrize(("service", "left_down"), [("db", ["n1"]), ("web", []), ("added", [])])
 def test_a_service_that_exits_is_quoted_and_no_heal_starts_it(rehearsal, service, left_down):
     rehearsal.after_up |= {service: make_container(service, "new", exit_code=1)}
     events = rehearsal.play()
-    assert (events[CHANGE_APPLIED]["down"], rehearsal.left_down) == ([service], left_down)
+    assert (events["change-applied"]["down"], rehearsal.left_down) == ([service], left_down)
     assert REASON in events["not-recovered"]["says"]
 
 
 def test_a_service_that_was_broken_before_is_not_held_against_the_change(rehearsal):
     rehearsal.containers["web"] = make_container("web", "old", exit_code=1)
-    assert list(rehearsal.play()) == [CHANGE_APPLIED]
+    assert list(rehearsal.play()) == ["change-applied"]
 
 
 def test_a_failure_of_compose_itself_is_only_a_doubt(rehearsal):
     rehearsal.after_up, rehearsal.up_result = {}, Completed(1, "", "no address pool is left")
     events = rehearsal.play()
-    assert "address pool" in events[CHANGE_DOUBT]["says"]
-    assert "failed_step" not in events[CHANGE_APPLIED]
+    assert "address pool" in events["change-doubt"]["says"]
+    assert "failed_step" not in events["change-applied"]
 
 
 def test_nothing_follows_a_failed_step(rehearsal):
     rehearsal.answer_step = MagicMock(side_effect=[Completed(1, "", REASON), SUCCESS])
     events = rehearsal.play(make_exec())
-    assert (rehearsal.ups, list(events)) == ([], [CHANGE_APPLIED])
-    assert REASON in events[CHANGE_APPLIED]["failed_step"]
+    assert (rehearsal.ups, list(events)) == ([], ["change-applied"])
+    assert REASON in events["change-applied"]["failed_step"]
 
 
 REFUSAL = Completed(1, "", f'external volume "sb-abc123_{LOCK_KEY}1" not found')
@@ -160,13 +160,13 @@ def play_locked(rehearsal, monkeypatch, plain_up):
 @pytest.mark.promise(name="plain-up")
 def test_a_locked_override_is_rehearsed_with_a_plain_up_and_then_with_its_steps(rehearsal, monkeypatch):
     plain_up = MagicMock(return_value=REFUSAL)
-    change = play_locked(rehearsal, monkeypatch, plain_up)[CHANGE_APPLIED]
+    change = play_locked(rehearsal, monkeypatch, plain_up)["change-applied"]
     assert [call.args[0] for call in plain_up.call_args_list] == [["--file=locked.json", "up", "-d"]]
     assert (change["refused_up"], change["steps"], rehearsal.ups) == (True, 2, [("changed", [])])
 
 
 def test_a_lock_that_compose_ignores_fails_the_rehearsal(rehearsal, monkeypatch):
-    assert "plain `up`" in play_locked(rehearsal, monkeypatch, lambda *_: SUCCESS)[CHANGE_APPLIED]["failed_step"]
+    assert "plain `up`" in play_locked(rehearsal, monkeypatch, lambda *_: SUCCESS)["change-applied"]["failed_step"]
     assert rehearsal.ups == []
 
 
@@ -175,7 +175,7 @@ def test_a_refusal_that_comes_after_a_replacement_does_not_pass(rehearsal, monke
         rehearsal.containers["web"] = make_container("web", "new")
         return REFUSAL
 
-    assert CHANGE_DOUBT in play_locked(rehearsal, monkeypatch, refuse_late)
+    assert "change-doubt" in play_locked(rehearsal, monkeypatch, refuse_late)
 
 
 def test_up_keeps_the_containers_that_a_step_has_created(rehearsal):
@@ -194,5 +194,5 @@ def test_a_step_gets_no_secret_of_this_machine_but_that_for_redis_and_cannot_pri
     rehearsal.answer_step = print_variables
     events = rehearsal.play(make_exec("web", (REDIS_PASSWORD, "CLOUD_TOKEN")))
     assert given == {REDIS_PASSWORD: PASSWORD}
-    assert "CLOUD_TOKEN" in events[CHANGE_DOUBT]["says"]
+    assert "CLOUD_TOKEN" in events["change-doubt"]["says"]
     assert PASSWORD not in json.dumps(events)

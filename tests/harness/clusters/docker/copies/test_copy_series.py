@@ -33,7 +33,7 @@ def await_copies(folder, count, process):
     while True:
         assert process.poll() is None
         runs = [read_events(path) for path in folder.glob("**/2*/events.jsonl")]
-        names = [read_node_labels(events)["n1"] for events in runs if any(event.get("phase") == "fault" for event in events)]
+        names = [read_node_labels(events)["n1"] for events in runs if "fault" in events.phase_starts]
         if len(names) >= count:
             with contextlib.closing(Engine()) as engine:
                 return [int(engine.api.inspect_container(name)["Config"]["Labels"][OWNER]) for name in names]
