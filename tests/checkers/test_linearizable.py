@@ -239,9 +239,9 @@ def test_invalid_cas_history_has_a_verdict_and_a_window():
 @pytest.mark.parametrize("clients", [20, 100])
 def test_unique_values_are_decided_at_any_concurrency(clients):
     recorded = valid_history(10_000, 1, clients=clients, crashed=20)
-    start = time.perf_counter()
+    start = time.process_time()
     verdict = check(recorded)
-    assert verdict.valid is True and verdict.facts["by_zones"] == 1 and time.perf_counter() - start < 5
+    assert verdict.valid is True and verdict.facts["by_zones"] == 1 and time.process_time() - start < 5
     spoiled = append_ops(recorded, ("write", 10**6), ("write", 10**6 + 1), ("read", 10**6))
     assert get_only_anomaly(check(spoiled)).kind == "stale-read"
 
@@ -260,11 +260,11 @@ def append_ops(recorded, *steps):
 @pytest.mark.parametrize(("crashed", "clients"), [(10, 5), (30, 5), (60, 5), (9, 10)])
 def test_late_violation_is_found_despite_crashed_cas(crashed, clients):
     recorded = valid_history(1000 if clients == 5 else 200, 7, clients=clients, kind="cas", crashed=crashed)
-    start = time.perf_counter()
+    start = time.process_time()
     assert check(recorded, model="cas-register").valid is True
     spoiled = append_ops(recorded, ("write", 77), ("cas", [77, 78]), ("read", 77))
     anomaly = get_only_anomaly(check(spoiled, model="cas-register"))
-    assert time.perf_counter() - start < 8  # on an idle machine: 1
+    assert time.process_time() - start < 8  # it takes about 1
     assert anomaly.kind == "stale-read" and len(anomaly.ops) <= 6 and anomaly.ops[-1] == len(spoiled) - 1
 
 

@@ -21,6 +21,7 @@ from splitbrain.harness.store.journal import Journal
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from splitbrain.nemeses.schedule.worker import NemesisWorker
+from testkit import virtual_time
 from tests.nemeses.schedule_drivers import driver
 
 SYSTEM_FILE = """
@@ -33,7 +34,7 @@ cleanup = 'DELETE /notes/{prefix}'
 TESTED = {"target": "postgres", "workload": "set", "options": {"T": 30}, "nodes": 6, "serving": 3, "via": "haproxy"}
 
 
-async def test_a_long_command_gets_its_time_and_delays_no_other_timeout(tmp_path):
+def test_a_long_command_gets_its_time_and_delays_no_other_timeout(tmp_path):
     class SlowWorker(NemesisWorker):
         limit_s = 0.02
 
@@ -45,9 +46,13 @@ async def test_a_long_command_gets_its_time_and_delays_no_other_timeout(tmp_path
     view, seen = SimpleNamespace(_replace=dict), []
     workers = {thread: SlowWorker(None, parsed.clearance, view, {}) for thread in ("nemesis", "nemesis-1")}
     journal = Journal(tmp_path / "history.jsonl", {"splitbrain": 1})
-    interpreter = Interpreter(workers, journal, clock=time.monotonic_ns, op_timeout_s=1, observe=seen.append)
-    await interpreter.run(gen.lift([{"f": f, "value": {"params": parsed.lines[0].params}} for f in ("command", "kill")]), 10)
-    await interpreter.close()
+
+    async def work():
+        interpreter = Interpreter(workers, journal, clock=time.monotonic_ns, op_timeout_s=1, observe=seen.append)
+        await interpreter.run(gen.lift([{"f": f, "value": {"params": parsed.lines[0].params}} for f in ("command", "kill")]), 10)
+        await interpreter.close()
+
+    virtual_time.run(work)
     journal.close()
     assert [(op.f, op.type) for op in seen[2:]] == [("kill", "info"), ("command", "ok")]
 
