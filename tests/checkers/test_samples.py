@@ -45,14 +45,14 @@ def compare(name, checker, history, context):
 
 
 @pytest.mark.parametrize("name", ORACLES)
-def test_arrays_match_the_definition_on_small_histories(name, sample):
+def test_arrays_match_the_definition_on_small_histories(name):
     oracle, on_arrays = case(name), 0
-    for seed in range(sample(60, quick=24)):
+    for seed in range(60):
         history, context, options = oracle.random_history(random.Random(seed))
         found, was_enough = compare(name, oracle.CHECKER(**options), history, context)
         assert found["valid"] == oracle.expected(history, context, options)[0]
         on_arrays += was_enough
-    assert on_arrays >= sample(15, quick=5)
+    assert on_arrays >= 15
 
 
 @pytest.mark.slow
@@ -71,8 +71,8 @@ def test_arrays_give_the_same_verdict_when_only_some_findings_are_reported(name,
 
 
 @pytest.mark.parametrize("name", histories_samples.CASES)
-def test_odd_values_give_the_same_verdict_or_error(name, sample):
-    for seed in range(sample(histories_samples.SEEDS, quick=15)):
+def test_odd_values_give_the_same_verdict_or_error(name):
+    for seed in range(histories_samples.SEEDS):
         rng = random.Random(seed)
         checker, history, context = histories_samples.CASES[name][0](rng, count=30)
         ops = list(history.ops)

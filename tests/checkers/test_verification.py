@@ -149,15 +149,14 @@ def assert_confirmed(checker, history, context):
 
 
 @pytest.mark.parametrize(("name", "options", "expected", "make", "shape"), CASES)
-def test_true_witnesses_pass_under_every_option(name, options, expected, make, shape, sample):
+def test_true_witnesses_pass_under_every_option(name, options, expected, make, shape):
     checker, context = find("checkers", name)(**options), CheckContext(expected=expected)
-    seeds = range(100, 100 + sample(20, quick=7))
-    assert sum(assert_confirmed(checker, make(random.Random(seed), 25, **shape), context) for seed in seeds) > 0
+    assert sum(assert_confirmed(checker, make(random.Random(seed), 25, **shape), context) for seed in range(100, 120)) > 0
 
 
 @pytest.mark.parametrize("name", special_purpose.CASES)
-def test_true_witnesses_of_special_checkers_pass(name, sample):
-    made = [special_purpose.case(name).random_history(random.Random(seed)) for seed in range(sample(150, quick=50))]
+def test_true_witnesses_of_special_checkers_pass(name):
+    made = [special_purpose.case(name).random_history(random.Random(seed)) for seed in range(150)]
     assert sum(assert_confirmed(special_purpose.case(name).CHECKER(**options), history, context) for history, context, options in made) > 0
 
 

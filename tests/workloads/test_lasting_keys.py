@@ -51,8 +51,8 @@ def test_one_failover_shows_one_lost_write_unless_it_raced_with_another():
 
 
 @pytest.mark.parametrize(("lease_s", "valid"), [(0.9, False), (0.5, True)])
-def test_one_failover_shows_a_lease_that_outlasts_the_election(lease_s, valid, sample):
-    for seed in SEEDS[: sample(len(SEEDS), quick=2)]:
+def test_one_failover_shows_a_lease_that_outlasts_the_election(lease_s, valid):
+    for seed in SEEDS:
         assert check_planted(make_workload(seed), FailingOver(seed, choose_moment(seed), lease_s), 4).valid is valid
 
 
