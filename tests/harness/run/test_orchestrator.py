@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.events.cluster import ClusterDescribed
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, Status
 from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.harness.core.protocols.workload import Workload
@@ -42,7 +43,7 @@ class Cluster(ClusterDefaults):
         return Status(True)
 
     def describe(self):
-        return {}
+        return ClusterDescribed("fake")
 
     async def down(self, keep=False):
         if isinstance(self.ends, Exception):

@@ -10,6 +10,7 @@ import pytest
 
 from splitbrain.harness.check.crash_sweep import check_sweep
 from splitbrain.harness.compiled.policy import NotCompiled
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.fault import Outcome
@@ -62,7 +63,7 @@ def check_session(type_="ok", f="read", time=READS_BEGAN, node="n2", per_node=1)
     )
     target = SimpleNamespace(judges=lambda options: [CheckerSpec("of-target")])
     setup = SimpleNamespace(plan=SimpleNamespace(expected="", target_options={}), target=target)
-    return checks.check_session(setup, SimpleNamespace(workload=workload, ops=ops, path=Path("history.jsonl")), [], READS_BEGAN)
+    return checks.check_session(setup, SimpleNamespace(workload=workload, ops=ops, path=Path("history.jsonl")), Events(), READS_BEGAN)
 
 
 def test_a_session_with_a_final_read_of_each_node_is_valid(verdicts):

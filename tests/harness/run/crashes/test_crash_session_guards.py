@@ -11,6 +11,7 @@ import pytest
 from splitbrain.harness.check.interface.protocol import CheckContext, Phase
 from splitbrain.harness.check.jobs.case import CheckRequest
 from splitbrain.harness.compiled.policy import NotCompiled
+from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.points import DETAILS, FILE_CALLS, UNTRACED, list_point_effects
@@ -185,7 +186,7 @@ def check_session(monkeypatch, ops, expected="", verdict=None):
     workload.requires = lambda: [Require("read", "final", per_node=1)]
     target = SimpleNamespace(judges=lambda options: [CheckerSpec(name) for name in options])
     setup = SimpleNamespace(plan=SimpleNamespace(expected=expected, target_options={"own": 1}), target=target)
-    return checks.check_session(setup, SimpleNamespace(workload=workload, ops=ops, path=PATH), ({"event": "exit"},), 100), checked
+    return checks.check_session(setup, SimpleNamespace(workload=workload, ops=ops, path=PATH), Events([{"event": "exit"}]), 100), checked
 
 
 @pytest.mark.parametrize(("times", "end", "promised", "model"), [([], 101, "", "eventual"), ([90, 95, 120], 121, "strong", "strong")])
