@@ -2,6 +2,7 @@
 
 from unittest.mock import MagicMock
 
+import msgspec
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker import launches
@@ -29,4 +30,5 @@ def record_launches(monkeypatch, nodes, processes, files, modified=CREATED):
     engine.api.get_archive = get_archive
     monkeypatch.setattr(launches, "list_processes", lambda *_: processes)
     monkeypatch.setattr(launches, "read_small_file", lambda engine, container, path, limit: files.get(path))
-    return launches.describe_launches(engine, [Node(name, at, name, name) for at, name in enumerate(nodes)])
+    event = launches.describe_launches(engine, [Node(name, at, name, name) for at, name in enumerate(nodes)])
+    return {"nodes": msgspec.to_builtins(event.nodes)}
