@@ -7,6 +7,8 @@ imported on use, so that `splitbrain check` on a small file starts quickly.
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable
+from functools import cache
 from importlib import import_module
 from typing import Annotated, Any
 
@@ -59,7 +61,7 @@ def main(arguments: list[str]) -> int:
     if arguments[:1] == ["help"]:
         arguments = _ask_for_help(arguments[1:])
     try:
-        code = build_app(arguments)(args=arguments, prog_name="splitbrain", standalone_mode=False)
+        code = _build_command(*arguments[:1])(args=arguments, prog_name="splitbrain", standalone_mode=False)
         return code if isinstance(code, int) else 0
     except SplitbrainError as error:
         print(escape_lines(format_error(str(error))), file=sys.stderr)  # the message may quote untrusted output of a service
@@ -84,6 +86,12 @@ def _ask_for_help(topic: list[str]) -> list[str]:
     if topic[:1] == ["run"]:  # a mode may follow
         return ["run", "--help", *topic[1:]]
     return [*topic, "--help"]
+
+
+@cache
+def _build_command(*invoked: str) -> Callable[..., object]:
+    """Convert the app only once, for a process that calls `main` again and again."""
+    return typer.main.get_command(build_app(list(invoked)))
 
 
 def build_app(arguments: list[str]) -> typer.Typer:

@@ -22,6 +22,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from functools import cache
 from typing import Any, ClassVar, NamedTuple, Protocol, TypeAlias, TypeVar, runtime_checkable
 
 from splitbrain.harness.core.errors import UsageError
@@ -382,7 +383,12 @@ CAPABILITIES: Mapping[str, type] = {
 
 def methods(capability: type) -> list[str]:
     """Return the names of a capability's methods."""
-    return [name for name in dir(capability) if not name.startswith("_")]
+    return list(_find_methods(capability))
+
+
+@cache
+def _find_methods(capability: type) -> tuple[str, ...]:
+    return tuple(name for name in dir(capability) if not name.startswith("_"))
 
 
 def missing(client: type, capability: type) -> list[str]:

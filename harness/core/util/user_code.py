@@ -10,6 +10,7 @@ import errno
 import os
 import sys
 from collections.abc import Awaitable, Callable
+from functools import cache
 from pathlib import Path
 from types import TracebackType
 from typing import Any, TypeVar
@@ -63,6 +64,11 @@ async def call_in_thread(method: Callable[..., T], *arguments: Any) -> T:
 
 def reject_async_hooks(cls: type, base: type) -> None:
     """Raise UsageError if `cls` overrides a synchronous method of `base` with `async def`: no event loop would run it."""
+    _reject_async_hooks(cls, base)
+
+
+@cache  # an assessment loads its target hundreds of times
+def _reject_async_hooks(cls: type, base: type) -> None:
     import inspect
 
     for name in vars(base):

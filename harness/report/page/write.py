@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from html import escape
 from pathlib import Path
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.check.jobs.case import Case
@@ -75,12 +76,16 @@ def render_or_fall_back(path: str, render: Callable[[], str], format_text: Calla
     return f'<!DOCTYPE html>\n<html lang="en">{head}<pre>{text}</pre></html>\n'
 
 
+_compiled_templates: dict[str, bytes] = {}  # each page has its own environment, and compiling takes longer than rendering
+
+
 def load_template(name: str, path: Path) -> jinja2.Template:
     """Return a template that extends skeleton.html.jinja, for the page of the run or file at this path."""
     import jinja2
 
     loader = jinja2.PackageLoader("splitbrain.harness.report.page", ".")
-    templates = jinja2.Environment(loader=loader, autoescape=True, finalize=_escape_controls)
+    compiled = jinja2.MemcachedBytecodeCache(SimpleNamespace(get=_compiled_templates.get, set=_compiled_templates.__setitem__))
+    templates = jinja2.Environment(loader=loader, autoescape=True, finalize=_escape_controls, bytecode_cache=compiled)
     templates.filters |= {"quote": shlex.quote, "printable": escape_line}
     templates.globals |= {"mark": PAGE_MARK, "name": escape_line(path.name), "picture_css": read_picture_css()}
     return templates.get_template(name)
