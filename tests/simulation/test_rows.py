@@ -37,6 +37,7 @@ NEMESES = {
     STUCK_STANDBY: "assess,replica-restart,primary-stop",  # each row that restarts a follower would wait for it
     SLEEPER: "assess,clock-step",
     HEEDLESS: "assess,disk-full",
+    UNFENCED: "assess,primary-freeze",
 }
 
 FAILING = {
@@ -123,8 +124,9 @@ def test_a_row_begins_with_the_primary_that_the_last_one_left(assessed):
     assert stop[0].node != stop[-1].node == kill[0].node
 
 
-def test_only_a_freeze_exposes_a_store_without_fencing(assessed):
-    assert list_failed(assessed(UNFENCED)) == [failure for failure in ROWS if failure == "primary-freeze"]
+@pytest.mark.costly
+def test_only_a_freeze_exposes_a_store_without_fencing(tmp_path):
+    assert list_failed(assess(tmp_path, UNFENCED)) == [failure for failure in ROWS if failure == "primary-freeze"]
 
 
 @pytest.mark.parametrize(
@@ -175,8 +177,10 @@ def test_a_single_server_has_no_rows_for_others(assessed):
         assert_row_is_true(assessment, failure)
 
 
-def test_the_rows_of_two_shards_are_true(tmp_path):
-    assessment = assess(tmp_path, SHARDED, "--rate", str(2 * RATE))  # so that each shard's figures are as precise as those of one
+@pytest.mark.parametrize("rows", ["assess,primary-kill,primary-isolation", pytest.param("assess", marks=pytest.mark.costly)])
+def test_the_rows_of_two_shards_are_true(tmp_path, rows):
+    rate = ("--rate", str(2 * RATE))  # so that each shard's figures are as precise as those of one
+    assessment = assess(tmp_path, SHARDED, "--nemesis", rows, *rate)
     assert {"primary-kill", "primary-isolation"} <= set(list_failed(assessment))
     for failure in assessment.rows:
         assert_row_is_true(assessment, failure)
