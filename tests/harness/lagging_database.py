@@ -1,6 +1,5 @@
 """A fake database whose nodes lag behind, and a run against it."""
 
-import asyncio
 import time
 
 from splitbrain.checkers.set_full import SetFull
@@ -12,6 +11,7 @@ from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.store.plan import Plan
 from splitbrain.workloads.set import SetWorkload
+from testkit import virtual_time
 from tests.harness.fake_fault_backend import FakeFaultBackend
 from tests.harness.fake_load import FakeLoad, make_running
 
@@ -61,7 +61,7 @@ class PlainTarget(Target):
 
 
 def run_set_workload(folder, target, store, final_wait=30.0, time_limit=0.1, **planned):
-    """Run without faults. Return (the verdict, the event `final-reads`, the ok ops of the final phase, the printed lines)."""
+    """Run in virtual time, without faults. Return (the verdict, the event `final-reads`, the final ok ops, the printed lines)."""
 
     async def drive_run():
         plan = Plan("plain", workload="set", rate=200.0, healthy=0.05, time_limit=time_limit, final_wait=final_wait, **planned)
@@ -70,7 +70,7 @@ def run_set_workload(folder, target, store, final_wait=30.0, time_limit=0.1, **p
         load = FakeLoad(folder, plan, running, workload, settle_s=0.1)
         return await load.drive(), load.said
 
-    events, printed = asyncio.run(drive_run())
+    events, printed = virtual_time.run(drive_run)
     history, phases = read_history(folder / "history.jsonl"), extract_phases(Events.of(events))
     verdict = SetFull().check(history, CheckContext(nodes=["n1", "n2", "n3"], phases=phases, is_run=True))
     final_reads_event = next((event for event in events if event["event"] == "final-reads"), None)

@@ -121,7 +121,8 @@ async def test_a_node_that_is_down_is_left_out_and_named(f):
     assert done.type == "ok" and done.value["evidence"]["left_out"] == ["n2"]
 
 
-async def test_unsupported_fault_or_empty_selection_is_skipped_with_the_reason():
+async def test_unsupported_fault_or_empty_selection_is_skipped_with_the_reason(monkeypatch):
+    monkeypatch.setattr("splitbrain.nemeses.schedule.node_selectors.MAX_PRIMARY_WAIT_S", 0.0)
     done = await worker(Plane(refuses="ptrace is forbidden")).invoke(op("clock"))
     assert (done.type, done.value["result"], done.error) == ("fail", "skipped", "ptrace is forbidden")
     done = await worker(Plane()).invoke(op("kill", "primary"))

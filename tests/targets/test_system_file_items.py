@@ -220,6 +220,7 @@ async def test_an_emptied_application_is_set_up_again_and_its_loss_is_counted(no
     notes.tokens.clear()
     notes.titles = dict(OTHERS)
     notes.site.apart = {}  # it stands in for the cluster
+    notes.target.opt = {**notes.target.opt, "ready_timeout": 60}  # this limits the whole hook
     await retry_hook(notes.target, "set_up_again", notes.site, tmp_path)
     await notes.client.write(f"{RUN}-k99", 99)
     assert await notes.read_at_end() == [None] * COUNT

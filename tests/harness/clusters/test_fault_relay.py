@@ -40,11 +40,11 @@ async def test_delays_of_successive_messages_overlap():
     async with relayed() as (relay, caller, server):
         relay.shaper.set({REQUESTS: {"delay_ms": 400.0}})
         start = time.monotonic()
-        for sent in range(1, 4):
+        for sent in range(1, 21):
             caller[1].write(b"x")
             await wait_until(lambda sent=sent: relay.shaper.worsened[REQUESTS] == sent)
-        assert await server[0].readexactly(3) == b"xxx"
-        assert 0.4 <= time.monotonic() - start < 0.8
+        assert await server[0].readexactly(20) == b"x" * 20
+        assert 0.4 <= time.monotonic() - start < 4, "one after the other, they would take 8 s"
 
 
 async def test_more_than_the_queue_holds_arrives_in_order_after_jitter_and_a_block():

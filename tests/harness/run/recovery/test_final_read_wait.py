@@ -10,8 +10,6 @@ from splitbrain.harness.run.recovery import final_wait as final_wait
 from splitbrain.harness.run.recovery.final_phase import LARGE_READ_TIMEOUT_S
 from tests.harness.lagging_database import Client, LaggingDatabase, PlainTarget, run_set_workload
 
-pytestmark = pytest.mark.timing
-
 
 class TargetWithInSync(PlainTarget):
     async def in_sync(self, access):
@@ -63,7 +61,6 @@ def quick(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.timing
 @pytest.mark.parametrize(("target", "how"), [(TargetWithInSync, "in_sync"), (TargetWithDumps, "replicas"), (PlainTarget, "reads")])
 def test_data_replicated_during_wait_is_not_lost(tmp_path, target, how):
     verdict, wait, reads, _ = run_set_workload(tmp_path, target, LaggingDatabase(0.4))
@@ -77,7 +74,6 @@ def test_data_replicated_during_wait_is_not_lost(tmp_path, target, how):
 
 
 @pytest.mark.slow
-@pytest.mark.timing
 @pytest.mark.parametrize(("target", "ended"), [(TargetWithInSync, "limit"), (TargetWithDumps, "standstill"), (PlainTarget, "standstill")])
 def test_data_never_replicated_is_reported_missing_on_that_node(tmp_path, target, ended):
     limit_s = 1.0 if ended == "limit" else 30.0  # a standstill must not race with the limit
@@ -92,7 +88,6 @@ def test_data_never_replicated_is_reported_missing_on_that_node(tmp_path, target
 
 
 @pytest.mark.slow
-@pytest.mark.timing
 @pytest.mark.parametrize("target", [TargetWithInSync, TargetWithDumps, PlainTarget])
 def test_waiting_hides_no_loss(tmp_path, target):
     verdict, _, _, _ = run_set_workload(tmp_path, target, LaggingDatabase(0.3, lost=[0, 1, 5]))
@@ -108,7 +103,6 @@ def test_wait_outlasts_a_standstill(tmp_path, target, planned):
 
 
 @pytest.mark.slow
-@pytest.mark.timing
 def test_explicit_wait_is_used_in_full_even_if_in_sync_sees_no_lag(tmp_path):
     class Optimist(PlainTarget):
         async def in_sync(self, access):
@@ -119,7 +113,6 @@ def test_explicit_wait_is_used_in_full_even_if_in_sync_sees_no_lag(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.timing
 def test_explicit_wait_outlasts_missed_dumps(tmp_path):
     class BusyClient(DumpingClient):
         async def dump(self, prefix):

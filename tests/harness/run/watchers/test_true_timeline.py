@@ -22,6 +22,7 @@ from splitbrain.harness.run.watchers.active_faults import ActiveFaults
 from splitbrain.harness.run.watchers.primary_claims import PrimaryClaims, Sighting
 from splitbrain.harness.store.events import EventLog
 from splitbrain.nemeses.schedule.node_selectors import resolve_selector
+from testkit import virtual_time
 from tests.harness.lagging_database import NODES, PlainTarget
 
 S = 1_000_000_000
@@ -156,9 +157,14 @@ async def test_failover_of_one_shard_deposes_only_its_primary(shards):
     assert await polled.select("primary") == ["n2"]
 
 
-@pytest.mark.timing
-async def test_poll_that_hangs_on_a_dead_node_does_not_postdate_the_new_primary(tmp_path, monkeypatch):
-    events = EventLog(tmp_path / "events.jsonl")
+def test_poll_that_hangs_on_a_dead_node_does_not_postdate_the_new_primary(tmp_path, monkeypatch):
+    monkeypatch.setattr(primary_watcher, "PRIMARIES_EVERY_S", 0.25)
+    [(node, start_s, _)] = list_terms(virtual_time.run(lambda: watch_hanging_polls(tmp_path)))
+    assert node == "n2" and start_s < 0.9
+
+
+async def watch_hanging_polls(folder):
+    events = EventLog(folder / "events.jsonl")
 
     class Hanging(PlainTarget):
         async def primaries(self, site):
@@ -167,13 +173,11 @@ async def test_poll_that_hangs_on_a_dead_node_does_not_postdate_the_new_primary(
             await asyncio.sleep(1.0)
             return claimants
 
-    monkeypatch.setattr(primary_watcher, "PRIMARIES_EVERY_S", 0.25)
     running = Running(Hanging({}), SimpleNamespace(nodes=NODES, apart={}), None)
     watcher = primary_watcher.PrimaryWatcher(running, events, Polled().inject("kill", {"nodes": ["n1"]}).active)
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(watcher.watch(0.25), 1.9)
-    [(node, start_s, _)] = list_terms(events.log.for_users())
-    assert node == "n2" and start_s < 0.9
+    return events.log.for_users()
 
 
 def test_a_service_that_is_named_after_its_role_is_not_named_twice():
