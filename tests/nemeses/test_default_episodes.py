@@ -79,7 +79,14 @@ def test_each_named_fault_begins_once_while_nodes_run():
         assert {"partition", "pause"} <= tested, seed
 
 
-@pytest.mark.parametrize("episode", ["lossy-failover", "partial-partitions", "gray-failures"])
+@pytest.mark.parametrize(
+    "episode",
+    [
+        "lossy-failover",
+        pytest.param("partial-partitions", marks=pytest.mark.costly),
+        pytest.param("gray-failures", marks=pytest.mark.costly),
+    ],
+)
 def test_an_episode_that_only_a_search_chooses_can_still_be_named(episode):
     plan = Plan(target="etcd", nemesis=["default"])
     default, named = set_up(plan), set_up(Plan(target="etcd", schedule=episode))

@@ -56,6 +56,7 @@ def test_an_erasing_change_fails_a_project_without_volumes(tmp_path):
     assert assessment.results.assessed.override is None
 
 
+@pytest.mark.costly
 def test_the_printed_line_accepts_the_finding(tmp_path):
     printed = apply(tmp_path / "first", SINGLE, ERASES, "apply").printed
     (line,) = [line[line.index("accept.") :] for line in printed.splitlines() if 'accept."' in line]
@@ -92,6 +93,7 @@ def test_a_replay_that_never_applies_the_override_gives_no_verdict(tmp_path):
         assert main(["run", str(part.folder), "--schedule", str(tmp_path / "kill.toml"), "--time-limit", "5", "--no-html"]) == 2
 
 
+@pytest.mark.costly
 def test_an_override_may_be_named_through_the_link_to_the_latest_run(tmp_path):
     first = apply(tmp_path, SINGLE, KEEPS, "apply")
     shutil.copy(tmp_path / "change.yaml", first.folder / "fix.yaml")
@@ -120,6 +122,7 @@ def test_repeats_do_not_ignore_an_override(tmp_path, capsys):
     assert "--apply needs an assessment" in capsys.readouterr().err
 
 
+@pytest.mark.costly
 def test_a_search_of_the_stored_plan_is_one_of_the_changed_project(tmp_path, monkeypatch):
     def build_and_stop(*given):
         searched.append(build(*given))
@@ -139,7 +142,10 @@ def test_an_override_that_cannot_be_rehearsed_is_not_valid(tmp_path, monkeypatch
     assert (assessment.exit_code, assessment.rows["primary-kill"].valid) == (2, True)
 
 
-@pytest.mark.parametrize("rows", ["primary-kill", "primary-crash", "apply,default"])  # without a policy, there is no row primary-crash
+@pytest.mark.parametrize(
+    "rows",
+    [pytest.param("primary-kill", marks=pytest.mark.costly), pytest.param("primary-crash", marks=pytest.mark.costly), "apply,default"],
+)  # without a policy, there is no row primary-crash
 def test_a_changed_project_that_does_not_start_afresh_is_not_valid(tmp_path, monkeypatch, rows):
     def fail(_):
         raise SetupError("its first start fails")
@@ -169,7 +175,7 @@ def test_a_change_that_keeps_the_data_can_still_fail(tmp_path, event, fields, br
     assert sb.check(folder).results.broken == broken
 
 
-@pytest.mark.parametrize("effect", [KEEPS, ERASES])
+@pytest.mark.parametrize("effect", [pytest.param(KEEPS, marks=pytest.mark.costly), ERASES])
 def test_a_rehearsal_that_went_wrong_gives_no_verdict(tmp_path, effect):
     folder = apply(tmp_path, SINGLE, effect, "apply").get_part("apply").folder
     add_event(folder, "change-doubt", says="the Engine failed")

@@ -22,7 +22,7 @@ USUAL_WAIT_S = compute_usual_wait_s(FAILOVER_S)
 
 def play_row(folder, store, failure, *words):
     """Return the row, and the verdict's text without its line breaks."""
-    assessment = assess(folder, store, "--nemesis", f"assess,{failure}", *words)
+    assessment = assess(folder, store, "--nemesis", f"assess,{failure}", "--rate", "10", *words)  # these rows are long
     return assessment.rows[failure], " ".join(assessment.printed.split())
 
 
@@ -30,7 +30,10 @@ def list_types(row):
     return [finding.type for finding in row.findings]
 
 
-@pytest.mark.parametrize("failure", ["primary-stop", "primary-kill", "primary-freeze"])
+@pytest.mark.parametrize(
+    "failure",
+    ["primary-stop", pytest.param("primary-kill", marks=pytest.mark.costly), pytest.param("primary-freeze", marks=pytest.mark.costly)],
+)
 def test_a_manager_that_promotes_nobody_fails_the_row(tmp_path, failure):
     row, printed = play_row(tmp_path, IDLE, failure)
     assert (row.valid, list_types(row)) == (False, ["no-failover"])
@@ -41,6 +44,7 @@ def test_a_manager_that_promotes_nobody_fails_the_row(tmp_path, failure):
     assert sb.check(tmp_path / "store" / "latest").results.broken == ["no-failover"]
 
 
+@pytest.mark.costly
 def test_the_finding_can_be_accepted(tmp_path):
     row, _ = play_row(tmp_path, IDLE, "primary-kill")
     accepted = tmp_path / "accepted.toml"
@@ -57,7 +61,7 @@ def test_an_isolated_primary_that_keeps_its_role_needs_no_successor(tmp_path):
 @pytest.mark.parametrize(
     ("admits", "overloaded", "valid", "says"),
     [
-        ("setting", True, False, CAUSE),
+        pytest.param("setting", True, False, CAUSE, marks=pytest.mark.costly),
         ("nothing", False, False, "promoted nobody in the"),
         ("nothing", True, "unknown", "but the machine was overloaded"),
         ("silence", False, "unknown", "but the controller could not be asked why"),
@@ -79,6 +83,7 @@ def test_a_replica_that_answers_no_poll_may_have_been_promoted(tmp_path, monkeyp
     assert "did not answer all polls" in printed
 
 
+@pytest.mark.costly
 def test_a_manager_that_the_copy_may_hinder_is_not_blamed(tmp_path, monkeypatch):
     doubt = "a member announces 192.0.2.7, which is outside the copy"
     monkeypatch.setattr(Manager, "explain_no_failover", AsyncMock(return_value=Diagnosis(cause=CAUSE, doubt=doubt)))
@@ -87,6 +92,7 @@ def test_a_manager_that_the_copy_may_hinder_is_not_blamed(tmp_path, monkeypatch)
     assert doubt in printed
 
 
+@pytest.mark.costly
 def test_a_slow_manager_gets_the_time_that_its_timers_need(tmp_path):
     row, _ = play_row(tmp_path, replace(MANAGED, election_delay_s=USUAL_WAIT_S), "primary-kill")
     assert row.valid is True
@@ -95,7 +101,7 @@ def test_a_slow_manager_gets_the_time_that_its_timers_need(tmp_path):
 
 
 def test_timers_that_outlast_the_longest_wait_leave_the_row_undecided(tmp_path):
-    row, printed = play_row(tmp_path, replace(IDLE, admits="nothing", election_delay_s=2 * MAX_TAKEOVER_S), "primary-kill", "--rate", "10")
+    row, printed = play_row(tmp_path, replace(IDLE, admits="nothing", election_delay_s=2 * MAX_TAKEOVER_S), "primary-kill")
     assert row.valid == "unknown"
     assert "but the timers of the controller allow" in printed
 

@@ -13,7 +13,7 @@ def hit_primary(fault, at_s, for_s):
     return {"fault": fault, "target": "primary", "at": at_s, "for": for_s}
 
 
-@pytest.mark.parametrize("names_shards", [True, False])
+@pytest.mark.parametrize("names_shards", [pytest.param(True, marks=pytest.mark.costly), False])
 def test_a_shard_that_misses_the_first_poll_is_no_second_primary(tmp_path, names_shards):
     store = Store(shards=2, names_shards=names_shards, misses_first_poll=True)
     run = play(tmp_path, store, [{"fault": "stop", "target": "one-replica", "at": 1, "for": 1}], 3, "--healthy", "2")

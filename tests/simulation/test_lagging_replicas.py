@@ -59,17 +59,23 @@ def hold_back(monkeypatch):
 
 
 def play_row(folder, *words):
-    return assess(folder, Store(), "--nemesis", f"assess,{ROW}", *words)
+    return assess(folder, Store(), "--nemesis", f"assess,{ROW}", "--rate", "10", *words)
 
 
-def test_a_stuck_replica_fails_the_row_unless_that_is_accepted(tmp_path, hold_back):
+def test_a_stuck_replica_fails_the_row(tmp_path, hold_back):
     hold_back(inf, 0)
-    assessment = play_row(tmp_path / "first")
+    assessment = play_row(tmp_path)
     row = assessment.rows[ROW]
     (finding,) = row.findings
     assert (assessment.exit_code, finding.type, row.lost) == (1, "replicas-differ", 0)
     assert assessment.get_part(ROW).results.fixes == [STUCK_REPLICA]
     assert "has replicas that differ" in assessment.printed
+
+
+@pytest.mark.costly
+def test_a_stuck_replica_can_be_accepted(tmp_path, hold_back):
+    hold_back(inf, 0)
+    (finding,) = play_row(tmp_path / "first").rows[ROW].findings
     (tmp_path / "accepted.toml").write_text(f'accept."{finding.name}" = "it is rebuilt each night"')
     assert play_row(tmp_path / "second", "--accept", str(tmp_path / "accepted.toml")).exit_code == 0
 
@@ -81,7 +87,9 @@ def test_on_a_running_project_it_may_only_be_busy(tmp_path, hold_back, monkeypat
     assert (row.valid, [reason.code for reason in row.reasons]) == ("unknown", ["replicas-unsettled"])
 
 
-@pytest.mark.parametrize(("wait_s", "writes_per_s"), [(RECONNECT_S - 10, 1000), (0, 0.1)], ids=["late", "slow"])
+@pytest.mark.parametrize(
+    ("wait_s", "writes_per_s"), [pytest.param(RECONNECT_S - 10, 1000, marks=pytest.mark.costly), (0, 0.1)], ids=["late", "slow"]
+)
 def test_a_replica_that_is_catching_up_passes(tmp_path, hold_back, wait_s, writes_per_s):
     hold_back(wait_s, writes_per_s)
     assessment = play_row(tmp_path)

@@ -17,6 +17,7 @@ def test_the_results_are_true(tmp_path, seed):
     assert list_mismatches(play_random_run(tmp_path, seed)) == []
 
 
+@pytest.mark.costly
 def test_a_seed_repeats_exactly(tmp_path):
     store, lines = Store(waits_for_replicas=False), [{"fault": "partition", "target": "primary", "at": "1s..2s", "for": "3s..4s"}]
     first, second = (play(tmp_path / name, store, lines, 6, "--healthy", "1") for name in ("first", "second"))

@@ -25,7 +25,7 @@ def test_the_fix_names_the_folder_and_the_misplaced_volume_but_no_setting(tmp_pa
     assert fix.action.startswith(f"Mount a new named volume at {DATA_FOLDER} in db1")
 
 
-@pytest.mark.parametrize("store", [MISPLACED, NO_VOLUMES])
+@pytest.mark.parametrize("store", [MISPLACED, pytest.param(NO_VOLUMES, marks=pytest.mark.costly)])
 def test_the_printed_line_accepts_the_finding(tmp_path, store):
     printed = run(tmp_path / "first", store, *ONLY_THE_ROW).printed
     (line,) = [line[line.index("accept.") :] for line in printed.splitlines() if 'accept."' in line]
@@ -35,6 +35,7 @@ def test_the_printed_line_accepts_the_finding(tmp_path, store):
     assert assessment.rows["recreate"].lost > 0
 
 
+@pytest.mark.costly
 def test_a_cluster_without_volumes_or_restart_policies_fails_and_gets_named_volumes(tmp_path):
     assessment = run(tmp_path, NO_VOLUMES, *ONLY_THE_ROW)
     part = assessment.get_part("recreate")
@@ -44,14 +45,16 @@ def test_a_cluster_without_volumes_or_restart_policies_fails_and_gets_named_volu
     assert f"named volume for each at {DATA_FOLDER}" in fix.action
 
 
-@pytest.mark.parametrize(("store", "limit"), [(NO_VOLUMES, "0s"), (NO_VOLUMES, "1h"), (MISPLACED, "1h")])
+@pytest.mark.parametrize(
+    ("store", "limit"), [(NO_VOLUMES, "0s"), pytest.param(NO_VOLUMES, "1h", marks=pytest.mark.costly), (MISPLACED, "1h")]
+)
 def test_erased_data_exceeds_every_time_limit_on_the_loss(tmp_path, store, limit):
     assessment = run(tmp_path, store, *ONLY_THE_ROW, "--max-loss", limit)
     assert assessment.exit_code == 1
     assert [DATA_FOLDER in fix.action for fix in assessment.get_part("recreate").results.fixes] == [True]
 
 
-@pytest.mark.parametrize("store", [Store(nodes=1), MISPLACED])
+@pytest.mark.parametrize("store", [pytest.param(Store(nodes=1), marks=pytest.mark.costly), MISPLACED])
 def test_an_up_that_was_not_played_to_its_end_gives_no_verdict(tmp_path, store):
     folder = run(tmp_path, store, *ONLY_THE_ROW).get_part("recreate").folder
     with (folder / "events.jsonl").open("a") as events:

@@ -13,15 +13,15 @@ FORGETFUL = Store(keeps_log=False, resyncs=False)
 
 
 def play(folder, store, *words):
-    return assess(folder, store, "--nemesis", f"assess,{ROW}", *words)
+    return assess(folder, store, "--nemesis", f"assess,{ROW}", "--rate", "10", *words)
 
 
 def read_printed(assessment):
     return " ".join(assessment.printed.split())
 
 
-def test_a_replica_without_its_log_fails_the_row_until_that_is_accepted(tmp_path):
-    assessment = play(tmp_path / "found", FORGETFUL)
+def test_a_replica_without_its_log_fails_the_row(tmp_path):
+    assessment = play(tmp_path, FORGETFUL)
     row, part = assessment.rows[ROW], assessment.get_part(ROW)
     assert (assessment.exit_code, row.valid) == (1, False)
     assert row.not_recovered == [part.results.names[node] for node in part.truth.stuck] != []
@@ -29,13 +29,16 @@ def test_a_replica_without_its_log_fails_the_row_until_that_is_accepted(tmp_path
     assert [fix.action for fix in part.results.fixes] == ["Set keeps_log"]
     assert [fix.action for fix in sb.check(part.folder).results.fixes] == ["Set keeps_log"]
 
-    (line,) = [line for line in assessment.printed.splitlines() if "accept." in line]
+
+@pytest.mark.costly
+def test_the_printed_line_accepts_that(tmp_path):
+    (line,) = [line for line in play(tmp_path / "found", FORGETFUL).printed.splitlines() if "accept." in line]
     accepted = tmp_path / "accept.toml"
     accepted.write_text(line[line.index("accept.") :])
     assert play(tmp_path / "accepted", FORGETFUL, "--accept", str(accepted)).exit_code == 0
 
 
-@pytest.mark.parametrize("shards", [1, 2])
+@pytest.mark.parametrize("shards", [pytest.param(1, marks=pytest.mark.costly), 2])
 def test_a_replica_that_gets_a_snapshot_passes(tmp_path, shards):
     assessment = play(tmp_path, Store(keeps_log=False, shards=shards))
     assert (assessment.exit_code, assessment.rows[ROW].valid) == (0, True)
@@ -65,7 +68,7 @@ def test_a_system_that_refuses_is_not_played(tmp_path, monkeypatch):
     assert f"{ROW} (only a superuser may)" in read_printed(assessment)
 
 
-@pytest.mark.parametrize("outcome", [None, sb.Definite("connection refused")])
+@pytest.mark.parametrize("outcome", [None, pytest.param(sb.Definite("connection refused"), marks=pytest.mark.costly)])
 def test_recycling_without_proof_is_unknown(tmp_path, monkeypatch, outcome):
     async def fail(self, access):
         if outcome is not None:
@@ -75,6 +78,7 @@ def test_recycling_without_proof_is_unknown(tmp_path, monkeypatch, outcome):
     assert play(tmp_path, FORGETFUL).rows[ROW].valid == "unknown"
 
 
+@pytest.mark.costly
 def test_a_target_without_the_hook_does_not_get_the_row(tmp_path, monkeypatch):
     monkeypatch.delattr(SimulatedStore, "recycle_log")
     assessment = assess(tmp_path, FORGETFUL, "--nemesis", f"assess,replica-restart,{ROW}")

@@ -28,7 +28,10 @@ def test_rows_that_do_not_reach_the_server_are_not_played(tmp_path):
     assert "neither reported a lack of space nor exited" in get_omission(assessment, "disk-full")
 
 
-@pytest.mark.parametrize(("lapse", "verdict"), [({}, True), ({"unverified": "n1 writes to /srv, which is on no disk"}, "unknown")])
+@pytest.mark.parametrize(
+    ("lapse", "verdict"),
+    [pytest.param({}, True, marks=pytest.mark.costly), ({"unverified": "n1 writes to /srv, which is on no disk"}, "unknown")],
+)
 def test_a_full_disk_that_missed_the_data_is_a_gap_unlike_one_that_is_not_needed(tmp_path, monkeypatch, lapse, verdict):
     undo = SimulatedFaults.undo
 
@@ -41,7 +44,7 @@ def test_a_full_disk_that_missed_the_data_is_a_gap_unlike_one_that_is_not_needed
     assert assessment.results.valid == verdict
 
 
-@pytest.mark.parametrize(("is_overloaded", "verdict"), [(False, False), (True, "unknown")])
+@pytest.mark.parametrize(("is_overloaded", "verdict"), [(False, False), pytest.param(True, "unknown", marks=pytest.mark.costly)])
 def test_a_server_that_a_full_disk_breaks_silently_keeps_its_row(tmp_path, monkeypatch, is_overloaded, verdict):
     actions, broken, ready = SimulatedStore.full_disk_actions(None), set(), SimulatedStore.ready
 
@@ -55,7 +58,7 @@ def test_a_server_that_a_full_disk_breaks_silently_keeps_its_row(tmp_path, monke
 
     monkeypatch.setattr(SimulatedStore, "full_disk_actions", lambda _: actions._replace(press=press))
     monkeypatch.setattr(SimulatedStore, "ready", refuse_if_broken)
-    assessment = run(tmp_path, Store(overloaded=is_overloaded), "--nemesis", "assess,replica-restart,disk-full")
+    assessment = run(tmp_path, Store(overloaded=is_overloaded), "--nemesis", "assess,replica-restart,disk-full", "--rate", "10")
     assert (assessment.rows["disk-full"].valid, assessment.results.valid) == (verdict, verdict)
 
 
@@ -77,12 +80,14 @@ def test_work_that_lacked_space_is_resumed_once_there_is_some(tmp_path, monkeypa
     assert resumed.exists()
 
 
+@pytest.mark.costly
 def test_a_single_server_takes_a_few_seconds(tmp_path):
     assessment = run(tmp_path, Store(nodes=1), "--nemesis", "assess,clock-step,disk-full")
     assert [(row.valid, row.fault_s < 5) for row in assessment.rows.values()] == [(True, True)] * 2
     assert assessment.rows["disk-full"].down_until_healed
 
 
+@pytest.mark.costly
 def test_the_aftermath_of_a_step_is_not_waited_for_twice(tmp_path):
     assessment = run(tmp_path, Store(), "--nemesis", "assess,clock-step", "-o", "T=20")
     events = read_events(assessment.get_part("clock-step").folder / "events.jsonl").for_users()
@@ -99,6 +104,7 @@ def test_a_lease_that_runs_out_after_the_jump_back_belongs_to_the_row(tmp_path):
     assert [fix.action for fix in assessment.results.fixes] == ["Set waits_for_replicas"]
 
 
+@pytest.mark.costly
 def test_a_loss_on_a_full_disk_can_be_accepted(tmp_path):
     accepted = tmp_path / "accepted.toml"
     store, words = Store(nodes=1, checks_space=False), ("--nemesis", "assess,disk-full")
@@ -107,7 +113,7 @@ def test_a_loss_on_a_full_disk_can_be_accepted(tmp_path):
     assert run(tmp_path / "second", store, *words, "--accept", str(accepted)).exit_code == 0
 
 
-@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.costly)])
 def test_a_server_that_cannot_start_after_a_full_disk_fails_the_row(tmp_path, nodes):
     part = run(tmp_path, Store(nodes=nodes, keeps_files=False), "--nemesis", "assess,disk-full").get_part("disk-full")
     (anomaly,) = [anomaly for anomaly in part.results.anomalies if anomaly.type == "not-recovered"]
@@ -121,7 +127,7 @@ def test_a_server_that_restarts_without_its_writes_fails_the_row(tmp_path):
     assert (row.valid, row.lost) == (False, len(assessment.get_part("disk-full").truth.lost))
 
 
-@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.costly)])
 def test_the_restart_adds_nothing_to_the_row(tmp_path, monkeypatch, nodes):
     """Under load, it would lose the writes that this store has not replicated yet."""
     store = Store(nodes=nodes, waits_for_replicas=False, hands_over=False)

@@ -49,6 +49,7 @@ def test_on_failure_survives_a_crash_but_no_reboot(tmp_path):
     assert sb.check(part.folder).results.broken == ["stays-down"]
 
 
+@pytest.mark.costly
 def test_the_finding_can_be_accepted(tmp_path):
     accepted = tmp_path / "accept.toml"
     accepted.write_text('accept."stays-down: reboot in db1" = "systemd runs up"')
@@ -56,7 +57,7 @@ def test_the_finding_can_be_accepted(tmp_path):
     assert (assessment.exit_code, [finding.accepted for finding in assessment.rows["reboot"].findings]) == (0, ["systemd runs up"])
 
 
-@pytest.mark.parametrize("policy", ["always", "unless-stopped"])
+@pytest.mark.parametrize("policy", [pytest.param("always", marks=pytest.mark.costly), "unless-stopped"])
 def test_a_permanent_policy_leaves_nothing_down(tmp_path, policy):
     assessment = play_rows(tmp_path, Store(nodes=1, restart=policy), "reboot,power-cut", "--max-outage", "30s")
     assert [(row.valid, row.left_down, row.cures) for row in assessment.rows.values()] == [(True, [], [])] * 2
@@ -69,7 +70,9 @@ def test_the_finding_does_not_stop_the_episodes(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("nodes", "mechanism", "is_cautioned"), [(3, "crash", True), (3, "power-cut", False), (1, "crash", False)], ids=str
+    ("nodes", "mechanism", "is_cautioned"),
+    [(3, "crash", True), pytest.param(3, "power-cut", False, marks=pytest.mark.costly), (1, "crash", False)],
+    ids=str,
 )
 def test_the_cure_costs_more_where_a_quick_restart_could_empty_the_replicas(tmp_path, monkeypatch, nodes, mechanism, is_cautioned):
     monkeypatch.setattr(target, "UNSYNCED", sb.Risk((mechanism,), "writes stay in memory", "Set syncs"))

@@ -21,12 +21,13 @@ from testkit.simulation.comparison import compare_rivals, compare_staleness, lis
 from testkit.simulation.random_runs import draw_store
 from testkit.simulation.running import assess
 from testkit.simulation.stores import COPY_LAG_S, Store
+from tests.ci.sampling import list_seeds
 
 STUBBORN = Store(steps_down=False)  # its isolated primary keeps the role, but can acknowledge nothing
 SPLIT = Store(steps_down=False, waits_for_replicas=False)  # its isolated primary goes on acknowledging writes
 LAGGING = Store(waits_for_replicas=False)
 CURRENT_READS = ("--consistency", "linearizable", "-w", "readers=false")  # as for the built-in databases, whose load does not read
-QUICK_SEEDS, SLOW_SEEDS = (0, 5, 8), range(12, 60)
+CI_SEEDS, SLOW_SEEDS = (8, 0, 5), range(12, 60)
 
 
 def play_row(folder, store, failure, *words):
@@ -34,10 +35,10 @@ def play_row(folder, store, failure, *words):
     return assessment, assessment.get_part(failure)
 
 
-@pytest.mark.parametrize("shards", [1, 2])
+@pytest.mark.parametrize("shards", [pytest.param(1, marks=pytest.mark.costly), 2])
 def test_primaries_that_remain_fail_the_row(tmp_path, monkeypatch, shards):
     monkeypatch.setattr(replication, "NEWS_LAG_S", 1000.0)
-    assessment, part = play_row(tmp_path, Store(steps_down=False, shards=shards), "primary-isolation")
+    assessment, part = play_row(tmp_path, Store(steps_down=False, shards=shards), "primary-isolation", "--rate", "10")
     (anomaly,) = [anomaly for anomaly in part.results.anomalies if anomaly.type == "two-primaries"]
     lasting = [claim for claim in part.truth.claims if claim.to_s is None]
     rivals = [claim.node for claim in lasting if sum(other.shard == claim.shard for other in lasting) > 1]
@@ -50,13 +51,13 @@ def test_primaries_that_remain_fail_the_row(tmp_path, monkeypatch, shards):
 
 def test_a_primary_that_steps_down_late_is_only_a_figure(tmp_path, monkeypatch):
     monkeypatch.setattr(replication, "NEWS_LAG_S", STEP_DOWN_S - 5)
-    _, part = play_row(tmp_path, STUBBORN, "primary-isolation", "--final-wait", "1")
+    _, part = play_row(tmp_path, STUBBORN, "primary-isolation", "--final-wait", "1", "--rate", "10")
     (period,) = part.results.several_primaries
     assert period.to_s - period.from_s > STEP_DOWN_S - 5
     assert "two-primaries" not in part.results.counts
 
 
-@pytest.mark.parametrize("seed", [*QUICK_SEEDS, *(pytest.param(seed, marks=pytest.mark.slow) for seed in SLOW_SEEDS)])
+@pytest.mark.parametrize("seed", [*list_seeds(CI_SEEDS, quick=1), *(pytest.param(seed, marks=pytest.mark.slow) for seed in SLOW_SEEDS)])
 def test_staleness_and_two_primaries_are_true(tmp_path, seed):
     rng = Random(seed)
     store = draw_store(rng)
@@ -112,6 +113,7 @@ def test_stale_reads_fail_a_row_only_on_demand(tmp_path):
     assert sb.check(part.folder, consistency="linearizable").results.broken == ["stale-read"]
 
 
+@pytest.mark.costly
 def test_a_broken_promise_has_its_cause_and_can_be_accepted(tmp_path, monkeypatch):
     monkeypatch.setattr(observers, "promises_current_reads", lambda *_: True)
     assessment, part = play_row(tmp_path / "first", STUBBORN, "primary-isolation")
@@ -153,6 +155,7 @@ class OrderedTimer(asyncio.TimerHandle):
         return (self.when(), self.number) < (other.when(), other.number)
 
 
+@pytest.mark.costly
 def test_the_reads_change_no_other_figure(tmp_path, monkeypatch):
     monkeypatch.setattr(asyncio.events, "TimerHandle", OrderedTimer)
     _, with_reads = play_row(tmp_path / "with", LAGGING, "primary-isolation")
@@ -169,7 +172,9 @@ def test_the_stored_reads_grow_only_with_the_writes(split):
     assert 0 < stored <= 2 * SPLIT.nodes * part.truth.acknowledged
 
 
-@pytest.mark.parametrize(("style", "has_reads"), [("row", True), ("", False)], ids=["this release", "an earlier release"])
+@pytest.mark.parametrize(
+    ("style", "has_reads"), [pytest.param("row", True, marks=pytest.mark.costly), ("", False)], ids=["this release", "an earlier release"]
+)
 def test_a_stored_row_replays_as_it_was_played(split, tmp_path, style, has_reads):
     _, part = split
     plan = tmp_path / "plan.toml"

@@ -29,7 +29,12 @@ def has_waited(assessment, failure):
 
 @pytest.mark.parametrize(
     ("store", "waits"),
-    [(Store(nodes=1, syncs=False), False), (Store(syncs=False), True), (MANAGED, False), (replace(MANAGED, admits="silence"), True)],
+    [
+        pytest.param(Store(nodes=1, syncs=False), False, marks=pytest.mark.costly),
+        pytest.param(Store(syncs=False), True, marks=pytest.mark.costly),
+        (MANAGED, False),
+        (replace(MANAGED, admits="silence"), True),
+    ],
 )
 def test_only_a_lone_server_or_a_confirmed_primary_settles_in_less_than_a_failover_time(tmp_path, store, waits):
     assessment = play_row(tmp_path, store, "power-cut")
@@ -44,7 +49,7 @@ def test_recycling_its_log_puts_no_primary_in_doubt(tmp_path):
     assert not has_waited(assessment, "replica-absence")
 
 
-@pytest.mark.parametrize("admits", ["setting", "silence"])
+@pytest.mark.parametrize("admits", ["setting", pytest.param("silence", marks=pytest.mark.costly)])
 def test_a_late_failover_and_its_loss_are_still_seen(tmp_path, admits):
     assessment = play_row(tmp_path, replace(HESITANT, admits=admits), "coordinator-down")
     part = assessment.get_part("coordinator-down")
@@ -53,6 +58,7 @@ def test_a_late_failover_and_its_loss_are_still_seen(tmp_path, admits):
     assert part.results.valid is False
 
 
+@pytest.mark.costly
 def test_only_the_managers_answer_keeps_the_row_open_for_that_failover(tmp_path, monkeypatch):
     async def confirm_anything(*_):
         return True

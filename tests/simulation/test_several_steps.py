@@ -50,7 +50,7 @@ def test_a_row_is_not_played_if_a_later_step_is_refused(tmp_path, declare):
     assert (assessment.exit_code, [part.failure for part in assessment.results.assessed.not_played]) == (2, [NAME])
 
 
-@pytest.mark.parametrize("fault", ["kill", "stop"])
+@pytest.mark.parametrize("fault", [pytest.param("kill", marks=pytest.mark.costly), "stop"])
 def test_a_row_is_not_valid_if_a_step_selects_no_node(tmp_path, declare, fault):
     declare(lambda layout: [hit_replica(layout, 1.0, "stop"), {"fault": fault, "target": "others of all", "for": 1.0}])
     assert assess(tmp_path, Store()).rows[NAME].valid == "unknown"

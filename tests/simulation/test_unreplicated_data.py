@@ -32,7 +32,10 @@ def report(monkeypatch):
     return add_fields
 
 
-@pytest.mark.parametrize("failure", ["primary-stop", "primary-kill", "primary-isolation"])
+@pytest.mark.parametrize(
+    "failure",
+    [pytest.param("primary-stop", marks=pytest.mark.costly), pytest.param("primary-kill", marks=pytest.mark.costly), "primary-isolation"],
+)
 def test_an_outage_of_the_only_replica_is_a_cost_with_a_cure(tmp_path, report, failure):
     report(replicas=1)
     assessment = assess(tmp_path, UNREPLICATED, "--nemesis", f"assess,{failure}")
@@ -56,7 +59,7 @@ def test_a_limit_on_downtime_makes_the_cure_a_fix(tmp_path, report):
     assert FEW_REPLICAS.action in [fix.action for fix in results.fixes]
 
 
-@pytest.mark.parametrize(("spared", "replica"), [("n2", "n3"), ("n3", "n2")])
+@pytest.mark.parametrize(("spared", "replica"), [pytest.param("n2", "n3", marks=pytest.mark.costly), ("n3", "n2")])
 def test_the_replica_that_restarts_has_the_data(tmp_path, report, spared, replica):
     report(replicas=2, without_replica=(spared,))
     assessment = assess(tmp_path, Store(), "--nemesis", "assess,replica-restart")

@@ -3,12 +3,14 @@
 import json
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from splitbrain.__main__ import guarded
 from testkit.harness.stored_runs import write_stored_run
+from tests.harness.scripted_runs import run_cli
 
 TOP = Path(__file__).resolve().parents[3]
 VALID = [(0, "invoke", "write", 1), (0, "ok", "write", 1), (0, "invoke", "read", None), (0, "ok", "read", 1)]
@@ -40,6 +42,12 @@ FIELDS |= {"staleness", "left_down", "stays_down", "cures", "standing_risks", "r
 def splitbrain(*arguments):
     command = [sys.executable, "-P", "-m", "splitbrain", *map(str, arguments)]
     return subprocess.run(command, cwd=TOP, capture_output=True, text=True, timeout=60)
+
+
+@pytest.fixture
+def check(capsys):
+    """Return a function that checks in this process, and returns the exit code, stdout and stderr."""
+    return partial(run_cli, capsys, "check")
 
 
 @pytest.fixture
@@ -121,26 +129,26 @@ def test_json_has_documented_fields(files):
     assert "hint:" in error["error"]
 
 
-def test_unrecognised_ops_require_as_option(tmp_path, files):
+def test_unrecognised_ops_require_as_option(tmp_path, files, check):
     path = tmp_path / "odd.jsonl"
     path.write_text('{"type":"invoke","f":"frobnicate","process":0}\n{"type":"ok","f":"frobnicate","process":0}\n')
-    ended = splitbrain("check", path)
-    assert ended.returncode == 254 and "--as" in ended.stderr
-    assert splitbrain("check", files["valid"], "--as", "nonsense").returncode == 254
-    assert splitbrain("check", files["valid"], "--as", "set").returncode == 2  # sets have no op `write`
+    code, _, err = check(path)
+    assert code == 254 and "--as" in err
+    assert check(files["valid"], "--as", "nonsense")[0] == 254
+    assert check(files["valid"], "--as", "set")[0] == 2  # sets have no op `write`
 
 
-def test_weaker_model_allows_but_reports_stale_read(tmp_path):
+def test_weaker_model_allows_but_reports_stale_read(tmp_path, check):
     path = tmp_path / "stale.jsonl"
     reads = [(1, "invoke", "read", None), (1, "ok", "read", []), (1, "invoke", "read", None), (1, "ok", "read", [1])]
     path.write_text("".join(json.dumps({"process": p, "type": t, "f": f, "value": v}) + "\n" for p, t, f, v in [*UNREAD, *reads]))
-    assert splitbrain("check", path).returncode == 1
-    weak = splitbrain("check", path, "--consistency", "sequential")
-    assert weak.returncode == 0 and "stale-read ×1" in weak.stdout
+    assert check(path)[0] == 1
+    code, out, _ = check(path, "--consistency", "sequential")
+    assert code == 0 and "stale-read ×1" in out
     own = path.with_name("own.jsonl")  # the weaker model still forbids a client to miss its own add
     ops = [*LOST, (0, "invoke", "read", None), (0, "ok", "read", [1])]
     own.write_text("".join(json.dumps({"process": p, "type": t, "f": f, "value": v}) + "\n" for p, t, f, v in ops))
-    assert splitbrain("check", own, "--consistency", "sequential").returncode == 1
+    assert check(own, "--consistency", "sequential")[0] == 1
 
 
 def test_stored_run_can_be_given_by_name(tmp_path, monkeypatch, capsys):

@@ -169,7 +169,20 @@ def test_no_docker_engine(place):
     assert "unix:///nonexistent.sock" in done.stderr and "hint: " in done.stderr and "--cluster local" in done.stderr
 
 
-@pytest.mark.parametrize("command", ["", "run", "check", "list", "show", "doctor", "prepare", "heal", "demo"])
+@pytest.mark.parametrize(
+    "command",
+    [
+        "",
+        "run",
+        pytest.param("check", marks=pytest.mark.costly),
+        pytest.param("list", marks=pytest.mark.costly),
+        pytest.param("show", marks=pytest.mark.costly),
+        pytest.param("doctor", marks=pytest.mark.costly),
+        pytest.param("prepare", marks=pytest.mark.costly),
+        pytest.param("heal", marks=pytest.mark.costly),
+        pytest.param("demo", marks=pytest.mark.costly),
+    ],
+)
 def test_help(place, command):
     done = splitbrain(place, *command.split(), "--help", TERM="dumb")
     assert done.returncode == 0 and "Usage: splitbrain" in done.stdout and done.stderr == ""

@@ -172,7 +172,7 @@ def test_minimize_handles_a_keyed_read_that_returns_an_unkeyed_list(tmp_path, ca
 
 
 def test_a_run_is_minimized_like_a_file(tmp_path, capsys):
-    folder = write_stored_run(tmp_path / "20260101T000000-x-abcdef", 2000)
+    folder = write_stored_run(tmp_path / "20260101T000000-x-abcdef", 400)
     assert main(["explain", str(folder), "--minimize", "--out", str(tmp_path / "small.jsonl")]) == 1
     output = capsys.readouterr().out
     assert "still nonlinearizable" in output and "── 1 of 1" in output
@@ -180,7 +180,7 @@ def test_a_run_is_minimized_like_a_file(tmp_path, capsys):
 
 
 def test_minimize_writes_into_the_run_folder_by_default(tmp_path, monkeypatch):
-    folder = write_stored_run(tmp_path / "20260101T000000-x-abcdef", 2000)
+    folder = write_stored_run(tmp_path / "20260101T000000-x-abcdef", 400)
     notes = tmp_path / "notes.txt"
     notes.write_text("mine")
     (folder / "minimal.jsonl").symlink_to(notes)
@@ -192,7 +192,7 @@ def test_minimize_writes_into_the_run_folder_by_default(tmp_path, monkeypatch):
 
 @pytest.mark.slow
 def test_minimize_of_a_read_only_run_asks_for_a_file(tmp_path, monkeypatch, capsys):
-    folder = write_stored_run(tmp_path / "20260101T000000-x-abcdef", 2000)
+    folder = write_stored_run(tmp_path / "20260101T000000-x-abcdef", 400)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("os.access", lambda path, _mode: path != folder)  # root may write despite the mode
     assert main(["explain", str(folder), "--minimize"]) == 254
@@ -202,7 +202,7 @@ def test_minimize_of_a_read_only_run_asks_for_a_file(tmp_path, monkeypatch, caps
 
 
 def test_minimize_of_a_history_file_writes_into_the_current_folder(tmp_path, monkeypatch):
-    folder = write_stored_run(tmp_path / "20260101T000000-x-abcdef", 2000)
+    folder = write_stored_run(tmp_path / "20260101T000000-x-abcdef", 400)
     monkeypatch.chdir(tmp_path)
     assert main(["explain", str(folder / "history.jsonl"), "--minimize"]) == 1
     assert main(["check", "history.minimal.jsonl"]) == 1

@@ -312,7 +312,7 @@ def test_the_users_own_program_and_hosts_are_replayed_without_a_flag(user):
     assert user("run", hosts)[0] == 0
 
 
-@pytest.mark.parametrize("link", [os.symlink, os.link])
+@pytest.mark.parametrize("link", [os.symlink, pytest.param(os.link, marks=pytest.mark.costly)])
 def test_nothing_is_written_through_a_link(user, link):
     run = write_run(user.project / "theirs")
     for name in ("results.json", "report.html"):

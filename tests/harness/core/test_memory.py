@@ -86,7 +86,9 @@ def test_memory_estimate_depends_on_kind_of_history(monkeypatch, head, times):
     memory.check_fits_as_arrays(Path("h.jsonl"), GB, head * 9, copies=0)
 
 
-@pytest.mark.parametrize("command", [["check"], ["explain"], ["explain", "--minimize"], ["convert", "--to", "edn"]])
+@pytest.mark.parametrize(
+    "command", [["check"], ["explain"], pytest.param(["explain", "--minimize"], marks=pytest.mark.costly), ["convert", "--to", "edn"]]
+)
 def test_every_command_rejects_large_file_and_suggested_prefix_fits(tmp_path, monkeypatch, capsys, command):
     path = write_register_history(tmp_path / "a file.jsonl", 30_000)
     left = memory.BASE_MEMORY + 15 * memory.MB

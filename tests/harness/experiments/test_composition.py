@@ -42,10 +42,10 @@ def test_moves_match_the_plans_random_faults():
         Plan("etcd", nodes=2, nemesis=[name for name in list_registered("faults") if name != "command"], time_limit=40.0),
     ],
 )
-def test_every_composed_schedule_can_be_run(plan, tmp_path):
+def test_every_composed_schedule_can_be_run(plan, tmp_path, sample):
     moves, rng, path = discover_moves(plan), Random(1), tmp_path / "schedule.toml"
     setup = set_up(plan)
-    for _ in range(10):
+    for _ in range(sample(10)):
         made, steps = compose_schedule(moves, NO_SCORES, {move.name for move in moves.moves}, rng)
         path.write_text(tomli_w.dumps({"drawn": True, "line": list(made.lines)}))
         driver = setup.revise(schedule=str(path), nemesis=[]).schedule(setup.nodes)

@@ -98,7 +98,16 @@ def test_nothing_is_learned_from_one_election_or_from_text_that_is_not_written_s
     assert learn_election_lines(logs, events) == []
 
 
-@pytest.mark.parametrize("text", ["won", "since", 'it\'s "won" on n1 since x begins', "#1 a|b 1..2 \\ $(reboot) `x`", "führt an"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        pytest.param("won", marks=pytest.mark.costly),
+        pytest.param("since", marks=pytest.mark.costly),
+        'it\'s "won" on n1 since x begins',
+        "#1 a|b 1..2 \\ $(reboot) `x`",
+        "führt an",
+    ],
+)
 def test_a_chain_waits_for_exactly_the_learned_text(text, tmp_path):
     learned = {role: [ElectionLine(role, text, 1.0)] for role in ROLES}
     generated, steps = compose_chains(learned, 0.5, 90.0, NO_SCORES, Random(1))

@@ -197,9 +197,9 @@ def list_places(value):
 
 
 @pytest.mark.parametrize("original", [BANK, BUCKETS])
-def test_a_damaged_document_gives_a_draft_that_loads_or_a_skeleton(original, tmp_path):
+def test_a_damaged_document_gives_a_draft_that_loads_or_a_skeleton(original, tmp_path, sample):
     rng, loaded = random.Random(1), 0
-    for _ in range(300):
+    for _ in range(sample(300, quick=60)):
         document = copy.deepcopy(original)
         for holder, key in rng.sample(list(list_places(document)), 3):
             holder[key] = rng.choice([None, True, -1, float("nan"), 10**400, "", "{a}/'", [], [[]], [{}], {}, {"$ref": "#"}, ref("User")])
@@ -210,4 +210,4 @@ def test_a_damaged_document_gives_a_draft_that_loads_or_a_skeleton(original, tmp
         if drafted.scenarios:
             assert [each.name for each in load(drafted.text, tmp_path).scenarios] == drafted.scenarios
             loaded += 1
-    assert loaded > 100
+    assert loaded > sample(100, quick=15)

@@ -139,16 +139,19 @@ def nest(leaf, wraps):
     return make
 
 
-@settings(max_examples=150, deadline=None)
-@given(
-    leaf=LEAVES,
-    wraps=st.lists(st.sampled_from(sorted(WRAPS)), max_size=4),
-    keyed=st.sampled_from(["", "sequential", "concurrent"]),
-    groups=st.integers(1, 3),
-    per_key=st.integers(2, 3),
-    ends=st.lists(st.tuples(st.sampled_from([OK, FAIL, INFO]), st.integers(0, 60)), min_size=1, max_size=12),
-)
-def test_invariants_hold_under_any_crashes(leaf, wraps, keyed, groups, per_key, ends):
+def test_invariants_hold_under_any_crashes(sample):
+    draw = given(
+        leaf=LEAVES,
+        wraps=st.lists(st.sampled_from(sorted(WRAPS)), max_size=4),
+        keyed=st.sampled_from(["", "sequential", "concurrent"]),
+        groups=st.integers(1, 3),
+        per_key=st.integers(2, 3),
+        ends=st.lists(st.tuples(st.sampled_from([OK, FAIL, INFO]), st.integers(0, 60)), min_size=1, max_size=12),
+    )
+    settings(max_examples=sample(150, quick=40), deadline=None)(draw(check_invariants))()
+
+
+def check_invariants(leaf, wraps, keyed, groups, per_key, ends):
     if "reserve" in wraps:  # one thread cannot be shared out again: such a child would wait for ever
         assume(wraps.count("reserve") == 1 and not {"thread", "each-process"} & set(wraps))
     make, clients = nest(leaf, wraps), groups * per_key

@@ -188,7 +188,15 @@ def test_a_job_may_end_after_the_start_of_the_copy(project, monkeypatch, owners,
     assert main(["run", *COPY, *ONE_ROW]) == code
 
 
-@pytest.mark.parametrize("nemesis", [[], ALONE, ["--nemesis", "-primary-stop"], ["--nemesis", "assess,primary-kill,power-cut"]])
+@pytest.mark.parametrize(
+    "nemesis",
+    [
+        [],
+        pytest.param(ALONE, marks=pytest.mark.costly),
+        pytest.param(["--nemesis", "-primary-stop"], marks=pytest.mark.costly),
+        ["--nemesis", "assess,primary-kill,power-cut"],
+    ],
+)
 @pytest.mark.parametrize("is_known_early", [True, False])
 def test_a_row_that_the_machine_cannot_play_is_a_gap_until_it_is_left_out(project, nemesis, is_known_early):
     if is_known_early:

@@ -65,14 +65,14 @@ def with_cache(project, monkeypatch):
         (COPY, [*ROWS, "default"]),
         (RUNNING, [*ROWS[:-2], "default"]),
         ([*RUNNING, "--nemesis", "assess,primary-freeze"], ["primary-freeze"]),
-        ([*COPY, "--nemesis", "power-cut,primary-kill"], ["primary-kill", "power-cut"]),
+        pytest.param([*COPY, "--nemesis", "power-cut,primary-kill"], ["primary-kill", "power-cut"], marks=pytest.mark.costly),
         ([*COPY, "--nemesis", "assess,default,power-cut"], ["power-cut", "default"]),
-        ([*COPY, "--nemesis", "assess,-replica-restart"], ROWS[1:]),
+        pytest.param([*COPY, "--nemesis", "assess,-replica-restart"], ROWS[1:], marks=pytest.mark.costly),
         ([*COPY, "--nemesis", "-power-cut"], [*ROWS[:-1], "default"]),
-        ([*COPY, *ALONE], ROWS),
-        (["etcd", *COPY, "--nemesis", "assess,default"], [*ROWS, "default"]),
+        pytest.param([*COPY, *ALONE], ROWS, marks=pytest.mark.costly),
+        pytest.param(["etcd", *COPY, "--nemesis", "assess,default"], [*ROWS, "default"], marks=pytest.mark.costly),
         (["etcd", "--cluster", "docker", *ALONE], ROWS),
-        ([*COPY, "--nemesis", "assess,-stop"], ROWS[2:]),
+        pytest.param([*COPY, "--nemesis", "assess,-stop"], ROWS[2:], marks=pytest.mark.costly),
         ([*COPY, "--nemesis", "default"], ["default"]),
         ([*COPY, "--time-limit", "30"], ["default"]),
         ([*COPY, "--schedule", "kill-all"], [""]),
@@ -89,7 +89,9 @@ def test_what_each_command_plays(project, monkeypatch, words, played):
     assert len([path for path in Path("store").iterdir() if path.is_dir() and not path.is_symlink()]) == 1
 
 
-@pytest.mark.parametrize("words", [COPY, RUNNING, [*COPY, "--nemesis", "assess,-stop"], [*COPY, "--stop-on-anomaly"]])
+@pytest.mark.parametrize(
+    "words", [pytest.param(COPY, marks=pytest.mark.costly), RUNNING, [*COPY, "--nemesis", "assess,-stop"], [*COPY, "--stop-on-anomaly"]]
+)
 def test_each_declared_failure_is_either_played_or_listed(project, capsys, words):
     project.outcomes = {"primary-kill": LOSS}
     main(["run", *words])

@@ -157,7 +157,14 @@ def test_no_row_follows_on_a_broken_copy_and_the_episodes_get_a_sound_one(lanes,
 
 @pytest.mark.parametrize(
     ("first_try", "events"),
-    [(BROKEN, [OVERLOAD]), (BROKEN, [SETTLE, OVERLOAD]), (BROKEN, [STALL]), (TOO_LONG, []), (None, []), ({}, [OVERLOAD])],
+    [
+        (BROKEN, [OVERLOAD]),
+        pytest.param(BROKEN, [SETTLE, OVERLOAD], marks=pytest.mark.costly),
+        (BROKEN, [STALL]),
+        (TOO_LONG, []),
+        (None, []),
+        ({}, [OVERLOAD]),
+    ],
 )
 def test_a_figure_or_a_timeout_counts_only_as_played_alone(lanes, first_try, events):
     lanes.first_try, lanes.events = {"primary-kill": first_try}, {"primary-kill": events}
@@ -225,7 +232,7 @@ def test_a_finding_that_recurs_alone_stands(lanes):
 @pytest.mark.parametrize(
     "first_try",
     [
-        LOSS,
+        pytest.param(LOSS, marks=pytest.mark.costly),
         {**LOSS, "reasons": [Reason(LOSS_NOT_ACCEPTED, "it exceeds --max-loss")]},
         CRASH,
         STUCK,
@@ -237,7 +244,9 @@ def test_what_load_cannot_explain_stands_without_a_second_try(lanes, first_try):
     assert (main(["run", *THREE]), len(list_runs("primary-kill"))) == (1, 1)
 
 
-@pytest.mark.parametrize(("second_try", "broken"), [({}, {"unexpected-exit"}), (LOSS, {"unexpected-exit", "lost-write"})])
+@pytest.mark.parametrize(
+    ("second_try", "broken"), [({}, {"unexpected-exit"}), pytest.param(LOSS, {"unexpected-exit", "lost-write"}, marks=pytest.mark.costly)]
+)
 def test_a_crash_stands_in_a_row_that_is_played_again_for_its_timeout(lanes, capfd, second_try, broken):
     lanes.first_try = {"primary-kill": {"valid": False, "broken": ["unexpected-exit", "not-recovered"]}}
     lanes.events, lanes.outcomes = {"primary-kill": [OVERLOAD]}, {"primary-kill": second_try}
@@ -253,7 +262,9 @@ def test_a_timeout_without_an_overload_stands_beside_an_excused_figure(lanes):
     assert (main(["run", *THREE]), read_results()["broken"]) == (1, ["not-recovered"])
 
 
-@pytest.mark.parametrize("end_lane", [lambda: os.kill(os.getpid(), signal.SIGKILL), lambda: 1 / 0], ids=["killed", "bug"])
+@pytest.mark.parametrize(
+    "end_lane", [pytest.param(lambda: os.kill(os.getpid(), signal.SIGKILL), marks=pytest.mark.costly), lambda: 1 / 0], ids=["killed", "bug"]
+)
 def test_what_the_run_of_a_dead_lane_has_seen_stands(lanes, monkeypatch, end_lane):
     monkeypatch.setattr(side_by_side, "check_path", lambda path, _: add_rulings(Results(1, str(path), **CRASH)))
     lanes.during = {"primary-kill": end_lane}
@@ -272,6 +283,7 @@ def test_a_lane_that_is_killed_loses_neither_its_row_nor_its_copy(lanes):
     assert "primary-kill" in orphan["unfinished"]
 
 
+@pytest.mark.costly
 def test_a_bug_in_a_lane_leaves_its_row_to_the_command(lanes):
     lanes.during = {"primary-kill": lambda: 1 / 0}
     assert (main(["run", *THREE]), len(read_results()["assessment"])) == (0, len(ROWS))

@@ -46,7 +46,7 @@ class Stack:
         return ""
 
 
-@pytest.mark.parametrize("loss_s", [0.15, 2, 100])
+@pytest.mark.parametrize("loss_s", [pytest.param(0.15, marks=pytest.mark.costly), 2, 100])
 def test_loss_behind_a_cache_is_undecided_on_a_running_project(tmp_path, monkeypatch, loss_s):
     stack = Stack(monkeypatch, loss_s)
     results, _ = run_drill(tmp_path, api_fails)

@@ -113,8 +113,14 @@ def describe(setup):
     }
 
 
-@pytest.mark.parametrize("place", PLACES)
-@pytest.mark.parametrize("survey", SURVEYS)
+@pytest.mark.parametrize(
+    ("survey", "place"),
+    [
+        *((survey, "running") for survey in SURVEYS),
+        ("needs an operator", "copy"),
+        *(pytest.param(survey, "copy", marks=pytest.mark.costly) for survey in SURVEYS if survey != "needs an operator"),
+    ],
+)
 def test_every_command_gets_the_same_decision(project, capsys, survey, place):
     project.survey, words = SURVEYS[survey], [*PLACES[place], *LIMITS]
     bare = prepare("run", *words)

@@ -87,7 +87,7 @@ async def report_overload(run):
 
 
 @pytest.mark.parametrize(("line", "limit_s"), [(NOT_EMPTY, 22), ("ERROR: the cluster id is wrong", 42)])
-@pytest.mark.parametrize("node", ["n1", "n2"])
+@pytest.mark.parametrize("node", [pytest.param("n1", marks=pytest.mark.costly), "n2"])
 def test_a_repeating_error_is_reported_with_its_fault_despite_overload(tmp_path, line, limit_s, node):
     run = run_with_absence(tmp_path, [line, "Waiting for the primary"], absent=[node], then=report_overload)
     [anomaly] = run.check("not-recovered").anomalies
@@ -129,8 +129,8 @@ def test_a_slow_node_is_never_called_broken(tmp_path, settings):
         (["no base backup, trying again"], "sleep", False, "unknown"),
         (["no base backup, trying again", "copied {} files"], "sleep", True, "unknown"),
         (["waiting for the primary"], "sleep", True, "unknown"),
-        (["still restoring"], "sleep", True, "unknown"),
-        (["..."], "sleep", True, "unknown"),
+        pytest.param(["still restoring"], "sleep", True, "unknown", marks=pytest.mark.costly),
+        pytest.param(["..."], "sleep", True, "unknown", marks=pytest.mark.costly),
     ],
 )
 def test_overload_does_not_excuse_a_script_that_loops_without_a_server(tmp_path, lines, process, was_detected, valid):
