@@ -177,7 +177,7 @@ def test_the_leaders_final_read_decides_and_writers_move_there(tmp_path, error, 
     history = read_history(tmp_path / "history.jsonl")
     context = CheckContext(nodes=NAMES, phases=extract_phases(read_events(tmp_path / "events.jsonl")))
     assert verdict.valid is (not lost) and wait is None and not nodes_without_final("read", 1, history, context)
-    writers = {op.process for op in history.ops if op.f == "add" and op.type == "ok"}
+    writers = {op.process % 6 for op in history.ops if op.f == "add" and op.type == "ok"}  # a thread that moves becomes a new process
     assert writers & {4, 5} and not writers & {1, 2}
 
 
