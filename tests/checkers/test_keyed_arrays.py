@@ -372,10 +372,9 @@ def count_contended_naively(ops):
     return len(contended)
 
 
-@pytest.mark.slow
-def test_contended_keys_are_counted_as_op_by_op(monkeypatch):
+def test_contended_keys_are_counted_as_op_by_op(monkeypatch, sample):
     dice = random.Random(6)
-    for _ in range(200):
+    for _ in range(sample(200)):
         monkeypatch.setattr(contention, "BATCH_CALLS", dice.choice([3, 100]))
         ops = generate(dice, 2, 8, lambda key: (dice.choice(["read", "read", "write", "txn", "txn"]), None, None, None))
         for op in ops:
