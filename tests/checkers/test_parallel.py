@@ -11,9 +11,10 @@ from splitbrain.checkers.conventions import _find_initial_candidates
 from splitbrain.checkers.linearizable import compiled, fast
 from splitbrain.checkers.list_append import checker as list_append
 from splitbrain.checkers.registers import LinearizableRegister
-from splitbrain.harness.check import checking
+from splitbrain.harness.check import checking, collecting
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.safeguards import assumptions
 from splitbrain.harness.compiled import parallel
 from splitbrain.harness.history.arrays.session_columns import SessionColumns
 from splitbrain.harness.history.formats import awdit, jsonl, plume
@@ -27,6 +28,8 @@ def tiny_parts(monkeypatch):
     monkeypatch.setattr(fast, "GROUP_OPS", 2)
     monkeypatch.setattr(compiled, "MIN_OPS_PER_THREAD", 1)
     monkeypatch.setattr(compiled, "count_cores", lambda: 3)
+    for module in (collecting, assumptions):
+        monkeypatch.setattr(module, "run_jobs", lambda jobs, *_: {job.name: job.judge() for job in jobs})
 
 
 def check_arrays_and_plain(path, question, monkeypatch):

@@ -5,8 +5,9 @@ import os
 
 import msgspec
 
-from splitbrain.harness.check import checking
+from splitbrain.harness.check import checking, collecting
 from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.safeguards import assumptions
 from splitbrain.harness.compiled.policy import MODE_VARIABLE, Policy, apply_policy
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.arrays import fressian_lines, pieces, reading
@@ -34,6 +35,8 @@ def make_all_large(monkeypatch):
         monkeypatch.setattr(module, "count_cores", lambda: 3)
     monkeypatch.setattr(pieces, "MIN_PIECE_BYTES", 700)
     monkeypatch.setattr(pieces, "BLOCK_BYTES", 1 << 14)  # so that some translations are memory maps
+    for module in (collecting, assumptions):
+        monkeypatch.setattr(module, "run_jobs", lambda jobs, *_: {job.name: job.judge() for job in jobs})
 
 
 def generate_ops(rng, kind, count=50):

@@ -8,8 +8,9 @@ import numpy as np
 import pytest
 
 from splitbrain.checkers.stats import tally
-from splitbrain.harness.check import checking
+from splitbrain.harness.check import checking, collecting
 from splitbrain.harness.check.jobs.case import CheckRequest
+from splitbrain.harness.check.safeguards import assumptions
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.arrays import edn_scan, pieces, txn_kernels
 from splitbrain.harness.history.arrays.edn_lines import read_edn_lines
@@ -100,6 +101,8 @@ def test_arrays_are_used_despite_nemesis_errors_extra_fields_and_truncation(how,
 @pytest.mark.parametrize("txns", [False, True], ids=["registers", "lists"])
 @pytest.mark.parametrize("how", ["json", "records"])
 def test_arrays_give_same_verdicts_and_witnesses(how, txns, tmp_path, monkeypatch):
+    for module in (collecting, assumptions):
+        monkeypatch.setattr(module, "run_jobs", lambda jobs, *_: {job.name: job.judge() for job in jobs})
     path, verdicts = tmp_path / "history", []
     for seed in range(25):
         rng = random.Random(f"{how} {txns} {seed}")
