@@ -12,7 +12,9 @@ from pathlib import Path
 from typing import ClassVar
 
 from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site, Target
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
+from splitbrain.harness.core.protocols.site import Node, Site
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.targets.etcd import Etcd
 from splitbrain.targets.nats import Nats
 from splitbrain.targets.postgres import Postgres

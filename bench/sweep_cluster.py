@@ -25,7 +25,8 @@ from splitbrain.harness.core.events.base import Event
 from splitbrain.harness.core.events.exits import UnexpectedExit
 from splitbrain.harness.core.protocols.cluster import Cluster, ClusterDefaults, ClusterSpec
 from splitbrain.harness.core.protocols.optional import with_defaults
-from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.protocols.site import Access, Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.readiness import await_ready, retry_hook
 from splitbrain.harness.run.orchestrator import _Orchestrator
 from splitbrain.harness.run.planning.setup import Setup, set_up

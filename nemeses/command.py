@@ -33,7 +33,7 @@ from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.node_changes import choose_basis
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.util.command_output import find_last_message
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 from splitbrain.nemeses.shared.node_by_node import PROMISED

@@ -28,7 +28,7 @@ from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, UndoEvidence
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.maintenance import Action
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.util.user_code import call_hook
 
 REQUEST_TIMEOUT_S, ANSWER_WAIT_S = 10.0, 5.0

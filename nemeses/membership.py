@@ -34,8 +34,9 @@ from splitbrain.harness.core.protocols.fault import Fault, Outcome, Running, Vie
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, NodeEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.optional import MembershipDefaults, with_defaults
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target import Membership as Members
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook

@@ -79,6 +79,9 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.promise import OBJECTS as OBJECTS
     from splitbrain.harness.core.protocols.promise import TRANSACTIONS as TRANSACTIONS
     from splitbrain.harness.core.protocols.promise import Promise as Promise
+    from splitbrain.harness.core.protocols.recipe import Recipe as Recipe
+    from splitbrain.harness.core.protocols.recipe import Service as Service
+    from splitbrain.harness.core.protocols.recipe import Wheel as Wheel
     from splitbrain.harness.core.protocols.repairs import Repair as Repair
     from splitbrain.harness.core.protocols.server_programs import ServerProgram as ServerProgram
     from splitbrain.harness.core.protocols.shards import Shard as Shard
@@ -94,10 +97,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.status import SameStateAtIndex as SameStateAtIndex
     from splitbrain.harness.core.protocols.status import StatusInvariant as StatusInvariant
     from splitbrain.harness.core.protocols.target import Membership as Membership
-    from splitbrain.harness.core.protocols.target import Recipe as Recipe
-    from splitbrain.harness.core.protocols.target import Service as Service
     from splitbrain.harness.core.protocols.target import Target as Target
-    from splitbrain.harness.core.protocols.target import Wheel as Wheel
     from splitbrain.harness.core.protocols.target_records import Limitations as Limitations
     from splitbrain.harness.core.protocols.target_records import SettingsReport as SettingsReport
     from splitbrain.harness.core.protocols.workload import Completion as Completion
@@ -262,7 +262,7 @@ _EXPORTS = {
     ),
     "proved": _Export("splitbrain.nemeses.shared.outcomes"),
     "ReadAfterWrite": _Export("splitbrain.harness.core.protocols.conditions", "writes reads keys under_load essential hint"),
-    "Recipe": _Export("splitbrain.harness.core.protocols.target", "apt wheels files python binaries base packages conda image"),
+    "Recipe": _Export("splitbrain.harness.core.protocols.recipe", "apt wheels files python binaries base packages conda image"),
     "Recovery": _Export("splitbrain.harness.core.protocols.conditions", "essential hint"),
     "Recycling": _Export("splitbrain.harness.core.protocols.log_recycling", "held_by symptom risk"),
     "Repair": _Export("splitbrain.harness.core.protocols.repairs", "line mechanism says action change cost is_fatal needs"),
@@ -286,7 +286,7 @@ _EXPORTS = {
         internal="images bitnami_apps inner_folder secret_variables starters joining_tools temporary_servers unseen_settings "
         "outside_managers address_advice step_login read_login_files complete_launch is_joining guess_folders",
     ),
-    "Service": _Export("splitbrain.harness.core.protocols.target", "argv env files user"),
+    "Service": _Export("splitbrain.harness.core.protocols.recipe", "argv env files user"),
     "SettingsReport": _Export("splitbrain.harness.core.protocols.target_records", "caveats assumptions overrides"),
     "SetupError": _Export("splitbrain.harness.core.errors", "exit_code seen left way_out"),
     "Shard": _Export("splitbrain.harness.core.protocols.shards", "nodes key"),
@@ -337,7 +337,7 @@ _EXPORTS = {
         "nodes roles primaries rng failover_s struck running together linkless apart cluster backends hit claim_ranks poll_problem "
         "stopped logs spared controllers proxies of",
     ),
-    "Wheel": _Export("splitbrain.harness.core.protocols.target", "requirement binaries"),
+    "Wheel": _Export("splitbrain.harness.core.protocols.recipe", "requirement binaries"),
     "Workload": _Export(
         "splitbrain.harness.core.protocols.workload",
         "name title options read_only streams grows model may_reconnect keeps_processes sparse_prefix has_readers context needs "

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
-from splitbrain.harness.core.protocols.target import Site
+from splitbrain.harness.core.protocols.site import Site
 from splitbrain.targets.membership import is_address_of
 
 OWN_CONTAINER = ("localhost", "127.0.0.1", "::1", "0.0.0.0")  # in the original too, these lead to no other member

@@ -33,7 +33,9 @@ from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
-from splitbrain.harness.core.protocols.target import Access, Leaders, Node, Recipe, Service, Site, Target
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
+from splitbrain.harness.core.protocols.site import Access, Node, Site
+from splitbrain.harness.core.protocols.target import Leaders, Target
 from splitbrain.harness.core.role_poll import extend_role_timeout, note_role_answer, record_role_answers
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit

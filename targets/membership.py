@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 ADDRESS = re.compile(r"(?:\w+://)?(?:[^@/]*@)?(?:\[(?P<six>[^\]]*)\]|(?P<host>[^:/]*))(?::\d+)*(?:/.*)?")
 

@@ -12,7 +12,7 @@ import msgspec
 
 from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.protocols.containers import Container, Instance
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 
 MIB = 1 << 20
 MAX_HEAP = "max_heap"  # in an instance's settings, in bytes

@@ -15,7 +15,7 @@ from splitbrain.harness.core.error_words import name_error, reword_op_error
 from splitbrain.harness.core.errors import AccessError as AccessError
 from splitbrain.harness.core.errors import Definite, Indefinite, ProtectionError, SetupError, SplitbrainError, UsageError, is_denied
 from splitbrain.harness.core.protocols.containers import Survey
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.targets.tls import diagnose_tls, uses_tls
 

@@ -13,7 +13,7 @@ import sys
 
 from splitbrain.harness.clusters.recipes import conda_environment
 from splitbrain.harness.clusters.url.site import UrlSite
-from splitbrain.harness.core.protocols.target import Recipe
+from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.target_loading import create_target_for_urls, find_target_for_url, load_target_class
 from splitbrain.targets.mysql.start import VERSIONS
 from testkit.servers import PASSWORD, find_free_port, make_folder, run_mariadb, run_postgres, serve, write_file

@@ -7,7 +7,7 @@ import subprocess
 from collections import Counter
 
 from splitbrain.harness.clusters.recipes import conda_environment
-from splitbrain.harness.core.protocols.target import Recipe
+from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.recording.state.programs import Exit
 from splitbrain.harness.recording.state.restorable import Site
 from splitbrain.targets.mysql.start import VERSIONS

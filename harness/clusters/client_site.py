@@ -12,7 +12,7 @@ from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.cluster import Completed
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 
 EndpointLookup = Callable[[Node, int], tuple[str, int]]  # (node, port of its service) -> the address for clients
 CommandRunner = Callable[[str, Sequence[str], float, Mapping[str, str]], Awaitable[Completed]]  # like `Cluster.exec`

@@ -16,7 +16,8 @@ from splitbrain.harness.clusters.connections import select_used, shows_connectio
 from splitbrain.harness.clusters.logins import adopt_logins
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.containers import Container, Instance
-from splitbrain.harness.core.protocols.target import Node, Target, get_declared_options
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target, get_declared_options
 from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.target_loading import load_target_class, register_option_secrets
 from splitbrain.harness.core.util.launchers import INIT_PROGRAMS

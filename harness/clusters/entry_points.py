@@ -15,7 +15,7 @@ from splitbrain.harness.core.aliases import list_node_aliases, normalize_name, r
 from splitbrain.harness.core.errors import StartingError, UsageError
 from splitbrain.harness.core.protocols.cluster import ExcludedContainer
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.util.proxies import PROXIES, ROUTERS, WEB_PROXIES
 
 VIA_FORMAT = re.compile(r"(?P<name>[\w.-]+)(?::(?P<port>[0-9]{1,5}))?")

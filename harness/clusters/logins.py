@@ -16,7 +16,8 @@ from typing import Any, NamedTuple
 from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.core.errors import AccessError, Definite, Indefinite, SplitbrainError
 from splitbrain.harness.core.protocols.containers import Instance, OfferedLogin
-from splitbrain.harness.core.protocols.target import Access, Node, Site, Target, get_declared_options
+from splitbrain.harness.core.protocols.site import Access, Node, Site
+from splitbrain.harness.core.protocols.target import Target, get_declared_options
 from splitbrain.harness.core.readiness import start_ready_timeout
 from splitbrain.harness.core.target_loading import register_option_secrets
 from splitbrain.harness.core.util.deadlines import scale_limit

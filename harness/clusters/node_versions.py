@@ -10,7 +10,8 @@ from collections.abc import Callable, Sequence
 from typing import Any, cast
 
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.core.protocols.target import Site, Target
+from splitbrain.harness.core.protocols.site import Site
+from splitbrain.harness.core.protocols.target import Target
 
 
 class NodeVersions:

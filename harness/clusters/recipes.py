@@ -29,7 +29,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Say
-from splitbrain.harness.core.protocols.target import Recipe, Wheel
+from splitbrain.harness.core.protocols.recipe import Recipe, Wheel
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.core.util.platforms import is_linux, require_linux
 

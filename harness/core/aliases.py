@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.util.formatting import format_name_list
 
-MAX_NAMES_SHOWN = 8
 _ID = re.compile(r"[0-9a-f]{4,64}")
 _FULL_ID_LENGTH = 64
 _SEPARATOR = re.compile(r"[,\s]+")
@@ -83,12 +83,6 @@ def format_exclusions(left_out: Iterable[tuple[str, str]]) -> str:
     for name, why in left_out:
         names_by_reason.setdefault(why, []).append(name)
     return "; ".join(f"{format_name_list(names)} ({why})" for why, names in names_by_reason.items())
-
-
-def format_name_list(names: Sequence[str]) -> str:
-    """Join names for a message, abbreviating a long list to "a, b and 3 more"."""
-    hidden_count = len(names) - MAX_NAMES_SHOWN
-    return ", ".join(names[:MAX_NAMES_SHOWN]) + (f" and {hidden_count} more" if hidden_count > 0 else "")
 
 
 def normalize_name(text: str) -> str:

@@ -12,7 +12,8 @@ from collections.abc import Callable, Sequence
 
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import Definite, NotLeader, summarize_error
-from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 

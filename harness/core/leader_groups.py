@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.core.protocols.target import Leaders, Node
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Leaders
 
 
 def list_node_names(given: Any) -> list[str]:

@@ -15,7 +15,8 @@ import msgspec
 from splitbrain.harness.core.leader_groups import list_node_names
 from splitbrain.harness.core.protocols.cluster import Cluster, ClusterDefaults
 from splitbrain.harness.core.protocols.containers import Instance
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 
 SAMPLE_KEYS = 16  # for which `holders` is asked, before the run has any
 

@@ -21,7 +21,8 @@ from splitbrain.harness.core.followers import ask_ready, learn_starting_refusals
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.node_roles import get_non_target_nodes, list_serving_nodes, make_target_site
 from splitbrain.harness.core.protocols.cluster import Cluster
-from splitbrain.harness.core.protocols.target import BASE_OPTIONS, Access, Target
+from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.protocols.target import BASE_OPTIONS, Target
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.core.util.log_tail import quote_log
 from splitbrain.harness.core.util.user_code import PROGRAMMING_ERRORS, call_hook, describe_hook_bug, to_user_error

@@ -7,9 +7,9 @@ from typing import Protocol, runtime_checkable
 
 import msgspec
 
-from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.protocols.consequences import Consequence
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.util.formatting import format_name_list
 
 NOT_TRIED = "no restart was tried on a copy"
 NEVER_TRIED = "nothing shows that a server starts again after that"

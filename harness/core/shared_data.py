@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from splitbrain.harness.core.aliases import format_name_list
+from splitbrain.harness.core.util.formatting import format_name_list
 
 
 class SharedData(msgspec.Struct, omit_defaults=True):

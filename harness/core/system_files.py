@@ -7,7 +7,8 @@ from pathlib import Path
 from typing import ClassVar
 
 from splitbrain.harness.core.protocols.copies import DiskRequest
-from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.protocols.target import Target
 
 LOADER = "splitbrain.targets.system_file:build_target_class"  # by name, since the harness imports no target
 

@@ -12,7 +12,7 @@ from urllib.parse import parse_qsl
 from splitbrain.harness.check.scenarios.roles import has_name
 from splitbrain.harness.recording.recorded import Headers, RecordedRequest
 from splitbrain.harness.scenarios.cells import SECRET_COLUMN
-from splitbrain.harness.scenarios.steps import MIN_SECRET_COOKIE, SECRET_HEADER
+from splitbrain.harness.scenarios.sending import MIN_SECRET_COOKIE, SECRET_HEADER
 
 MAX_SEARCHED_BYTES = 1 << 18
 MIN_SECRET = 4

@@ -18,8 +18,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from splitbrain.harness.check.timeline.intervals import DISPLAY_NAMES
-from splitbrain.harness.core.aliases import format_name_list
-from splitbrain.harness.core.util.formatting import format_count, join_with_and, merge_repeats
+from splitbrain.harness.core.util.formatting import format_count, format_name_list, join_with_and, merge_repeats
 from splitbrain.harness.core.verdict import SERVING, Anomaly, AtEnd, Downtime, Episode, Example, Happened, Known, Loss, Primaries
 from splitbrain.harness.store.results import Results
 

@@ -36,7 +36,8 @@ from splitbrain.harness.core.node_roles import list_serving_nodes as serving_nod
 from splitbrain.harness.core.protocols.cluster import Caps, ClusterSpec
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.points import OPTIONAL_POINT_EFFECT
-from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.protocols.site import Access, Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.readiness import await_ready, await_recovery, find_still_down, retry_hook, run_while_majority_lives
 from splitbrain.harness.core.service import get_recovery_allowance_s

@@ -22,8 +22,7 @@ from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.secret_search import register_settings
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.proxies import PLAIN_PROXIES
-from splitbrain.harness.scenarios.rules import suggest
-from splitbrain.harness.scenarios.templates import Lookup, QueryTemplate, StepError
+from splitbrain.harness.scenarios.templates import Lookup, QueryTemplate, StepError, suggest
 
 START_TIMEOUT_S = 60.0
 RECONNECT_TIMEOUT_S = 15.0

@@ -15,9 +15,18 @@ from typing import Any
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.masking import register_secrets
 from splitbrain.harness.scenarios.bodies import check_files
-from splitbrain.harness.scenarios.rules import BUILT_IN_NAMES, FUNCTIONS, LITERALS, parse_rule, suggest
+from splitbrain.harness.scenarios.rules import BUILT_IN_NAMES, FUNCTIONS, LITERALS, parse_rule
 from splitbrain.harness.scenarios.scenario import Scenario, Step, Suite
-from splitbrain.harness.scenarios.templates import HttpTemplate, QueryTemplate, StepError, list_placeholders, parse_service, parse_step
+from splitbrain.harness.scenarios.templates import (
+    MAX_FILE_BYTES,
+    HttpTemplate,
+    QueryTemplate,
+    StepError,
+    list_placeholders,
+    parse_service,
+    parse_step,
+    suggest,
+)
 from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.harness.store.trials import ALL_OR_NOTHING, SERIAL
 
@@ -28,7 +37,6 @@ RESERVED = {*BUILT_IN_NAMES, *FUNCTIONS, *LITERALS, SERIAL, ALL_OR_NOTHING, "env
 UNIQUE_FORMS = ("unique", "unique.number", "unique.uuid")
 MAX_STEPS = 8
 MAX_WITHIN_S = 3600
-MAX_FILE_BYTES = 1 << 20
 NAME = re.compile(r"[\w-]+")
 HOST = re.compile(r"[\w*][\w.*-]*")
 

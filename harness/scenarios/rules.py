@@ -6,13 +6,12 @@
 from __future__ import annotations
 
 import ast
-import difflib
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 import simpleeval
 
-from splitbrain.harness.scenarios.templates import StepError, get_field, shorten_value
+from splitbrain.harness.scenarios.templates import StepError, get_field, shorten_value, suggest
 
 FUNCTIONS = {each.__name__: each for each in (abs, all, any, float, int, len, list, max, min, round, set, sorted, str, sum)}
 STEP_TABLES = ("did", "answer")  # built-in names that are indexed by a `do` step
@@ -42,12 +41,6 @@ class _Evaluator(simpleeval.EvalWithCompoundTypes):  # type: ignore[misc]
     def __init__(self, names: Mapping[str, Any]) -> None:
         super().__init__(names={**LITERALS, **names}, functions=dict(FUNCTIONS))
         self.nodes[ast.Attribute] = lambda node: get_field(self._eval(node.value), node.attr, ast.unparse(node.value))
-
-
-def suggest(word: str, known: Collection[str]) -> str:
-    """Return a hint for an unknown word: the most similar known one, or else all of them."""
-    similar = difflib.get_close_matches(word, known, 1)
-    return f"the closest name is {similar[0]}" if similar else f"available: {', '.join(known) or 'none'}"
 
 
 def parse_rule(text: str, names: Collection[str], steps: Collection[str]) -> ast.expr:

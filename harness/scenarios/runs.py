@@ -35,9 +35,9 @@ from splitbrain.harness.scenarios.application import Application
 from splitbrain.harness.scenarios.attaching import open_application
 from splitbrain.harness.scenarios.campaign import Campaign, Settings
 from splitbrain.harness.scenarios.origins import NameMasker
-from splitbrain.harness.scenarios.rules import suggest
 from splitbrain.harness.scenarios.scenario import Suite
 from splitbrain.harness.scenarios.stored_log import mask_log
+from splitbrain.harness.scenarios.templates import suggest
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import Plan

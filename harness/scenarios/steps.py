@@ -11,7 +11,6 @@ import http.client
 import os
 import re
 import secrets
-import ssl
 import time
 import uuid
 from collections.abc import Callable, Iterator, Mapping
@@ -28,18 +27,17 @@ from splitbrain.harness.scenarios.answers import ID_FIELD, Answer, read_answer
 from splitbrain.harness.scenarios.bodies import MULTIPART, Body, build_body
 from splitbrain.harness.scenarios.pages import Page, resolve_path
 from splitbrain.harness.scenarios.scenario import Step, Suite, Trial
+from splitbrain.harness.scenarios.sending import MIN_SECRET_COOKIE, SECRET_HEADER, create_tls_context
 from splitbrain.harness.scenarios.shapes import describe_shape
 from splitbrain.harness.scenarios.templates import HttpTemplate, QueryTemplate, Service, StepError
 
 REQUEST_TIMEOUT_S = 15.0
 MAX_SEARCHED_BYTES = 1 << 16
 BROWSER_ACCEPT = "text/html,application/xhtml+xml,*/*;q=0.8"
-SECRET_HEADER = re.compile(r"(?i)auth|cookie|token|api-?key|secret")
 PERSON_FIELD = re.compile(r'(?i)(?:user|login|name|nick|owner|author|customer)[\w\]%]*(?:=|":\s*")([\w.-]+)')  # in a form or in JSON
 KINDS_OUTSIDE_JSON = ("id", "location", "csrf", "form", "input", "meta")  # as in {STEP.csrf}
 MAX_IDS = 20
 MAX_ID_LENGTH = 100
-MIN_SECRET_COOKIE = 16
 
 
 class Services(Protocol):
@@ -284,14 +282,6 @@ class Session:
         if re.search(r"[\r\n\0]", value := templates.fill_text(text, self.look_up)):
             raise StepError(f"would send a line break in the header {name}", "use a value without one")
         return value
-
-
-def create_tls_context() -> ssl.SSLContext:
-    """Return a context that verifies nothing: Docker told us the container's address, and no certificate names that."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    return context
 
 
 def _call_function(step: Callable[[Trial], Any], trial: Trial) -> Answer:

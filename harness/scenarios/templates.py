@@ -11,10 +11,11 @@ A value stays a value wherever it lands: it is percent-encoded in a path or form
 
 from __future__ import annotations
 
+import difflib
 import json
 import re
 import shlex
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
@@ -32,6 +33,7 @@ SQL_STRING = r"'(?:[^']|'')*'"
 HEADER_START = re.compile(rf"{JSON_STRING}|(?:^|\s)\|\s+([\w-]+):\s*")
 URL_CHARACTERS = "!#$%&'()*+,/:;=?@[]~"
 Lookup = Callable[[str], Any]  # a placeholder's name -> its value
+MAX_FILE_BYTES = 1 << 20  # of a file with steps
 
 
 class StepError(Exception):
@@ -194,3 +196,9 @@ def fill_words(text: str, lookup: Lookup) -> list[str]:
         return [fill_text(word, lookup) for word in shlex.split(text)]
     except ValueError as error:
         raise StepError("has a quote that is not closed", "close it") from error
+
+
+def suggest(word: str, known: Collection[str]) -> str:
+    """Return a hint for an unknown word: the most similar known one, or else all of them."""
+    similar = difflib.get_close_matches(word, known, 1)
+    return f"the closest name is {similar[0]}" if similar else f"available: {', '.join(known) or 'none'}"

@@ -15,10 +15,10 @@ from docker.errors import APIError
 from docker.utils import parse_repository_tag
 
 from splitbrain.harness.clusters.docker.copies.binds import ENGINE_PATHS, is_within, list_binds
-from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.long_syntax import normalize_model
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.model import Model
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.testing.compose import ComposeProjects
 

@@ -17,8 +17,9 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
+from splitbrain.harness.core.protocols.recipe import Recipe
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
-from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
 from splitbrain.harness.core.protocols.target_records import SettingsReport
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit

@@ -13,7 +13,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.consul.connection import connect, get_run_folder, translate_errors
 
 SESSION_TTL_S = 10  # the shortest that Consul grants by default

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from splitbrain.harness.core.fixes import Risk
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 
 STALE_MODE = Risk(
     ("replica-read",),

@@ -6,7 +6,8 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
+from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.targets.consul.connection import PORT
 
 PORTS = {"client": PORT, "server": 8300, "gossip": 8301}

@@ -25,9 +25,10 @@ from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.maintenance import UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
+from splitbrain.harness.core.protocols.recipe import Recipe, Service, Wheel
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.status import StatusInvariant
-from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Wheel
 from splitbrain.harness.core.protocols.target_records import Limitations
 from splitbrain.targets.database import PASSWORD_OPTION, Database, build_snapshot_option, filter_servers
 from splitbrain.targets.etcd import attached, fixes, full_disk

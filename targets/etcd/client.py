@@ -18,7 +18,7 @@ import msgspec
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, MicroOp, RegisterTransactions
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.http_json import JsonConnection
 from splitbrain.targets.tls import build_context
 

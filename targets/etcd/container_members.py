@@ -13,7 +13,8 @@ from typing import Any
 
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.containers import Container, Launch
-from splitbrain.harness.core.protocols.target import Access, Node, Site, Target
+from splitbrain.harness.core.protocols.site import Access, Node, Site
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.targets.etcd.client import EtcdClient
 from splitbrain.targets.etcd.members import EtcdMembers
 

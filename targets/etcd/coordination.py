@@ -15,7 +15,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.harness.core.errors import Compacted, Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import Ext, LeasedLock, Result
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.etcd.client import EtcdClient, decode_value, encode_key, prefix_range, put_request
 
 LEASE_S = 2  # the shortest that etcd grants with its default timeouts

@@ -6,7 +6,7 @@ import contextlib
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.full_disk import BALLAST_BYTES
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.etcd.client import EtcdClient, encode_key
 from splitbrain.targets.etcd.quota import is_nearly_full
 

@@ -10,7 +10,8 @@ import copy
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from splitbrain.harness.core.protocols.target import Access, Node, Site, Target
+from splitbrain.harness.core.protocols.site import Access, Node, Site
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.targets.etcd.client import EtcdClient
 
 

@@ -21,8 +21,8 @@ import time
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.status import NeverDecreases, SameStateAtIndex, StatusInvariant
-from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.etcd.client import EtcdClient, encode_key
 from splitbrain.targets.http_json import JsonConnection
 

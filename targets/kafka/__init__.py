@@ -17,7 +17,8 @@ from splitbrain.harness.core.fixes import Risk
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
-from splitbrain.harness.core.protocols.target import BASE_OPTIONS, Access, Leaders, Node, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
+from splitbrain.harness.core.protocols.target import BASE_OPTIONS, Leaders
 from splitbrain.harness.core.protocols.target_records import SettingsReport
 from splitbrain.targets.database import Database
 from splitbrain.targets.kafka import detect

@@ -12,7 +12,7 @@ import contextlib
 from kafka.protocol.metadata import FindCoordinatorRequest
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.targets.kafka.admin import read_broker_configs, read_metadata
 from splitbrain.targets.kafka.connection import Connection, connect, get_endpoint, read_login
 from splitbrain.targets.kafka.errors import REQUEST_ERRORS, BrokerError, check_code

@@ -12,7 +12,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, MicroOp, Result
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.kafka.brokers import Brokers
 from splitbrain.targets.kafka.errors import BrokerError, fail_definitely, retry
 from splitbrain.targets.kafka.groups import Member

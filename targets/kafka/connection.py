@@ -17,7 +17,7 @@ from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 
 from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.errors import AccessError, Definite, Indefinite
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.kafka.errors import check_code, name_error
 from splitbrain.targets.kafka.options import CLIENT_PORT, MECHANISMS, Login
 

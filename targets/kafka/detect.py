@@ -9,7 +9,7 @@ from dataclasses import asdict
 from msgspec.structs import replace
 
 from splitbrain.harness.core.protocols.containers import Container, Instance, OfferedLogin, find_option_value
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.targets.kafka.listeners import SASL, list_controller_listeners, list_logins, rank_client_listeners
 from splitbrain.targets.kafka.properties import Properties, get_file, read_properties, split_list
 from splitbrain.targets.kafka.server_programs import JAAS_OPTION, find_kafka_config

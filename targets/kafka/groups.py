@@ -22,7 +22,7 @@ from kafka.protocol.consumer import (
 from kafka.protocol.consumer.metadata import ConsumerProtocolAssignment, ConsumerProtocolSubscription
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.kafka.brokers import GROUP_COORDINATOR, Brokers
 from splitbrain.targets.kafka.connection import Connection
 from splitbrain.targets.kafka.errors import REQUEST_ERRORS, BrokerError, check_code, name_error

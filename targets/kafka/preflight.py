@@ -6,13 +6,12 @@ import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import AccessError, UsageError
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
-from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.util.formatting import format_count, format_name_list
 from splitbrain.targets.database import display_name, display_names
 from splitbrain.targets.kafka import topology
 from splitbrain.targets.kafka.admin import read_broker_configs, read_metadata, read_topic_configs

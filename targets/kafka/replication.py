@@ -7,9 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import NamedTuple
 
-from splitbrain.harness.core.aliases import format_name_list
-from splitbrain.harness.core.protocols.target import Access
-from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.util.formatting import format_count, format_name_list
 from splitbrain.targets.kafka.admin import Metadata, read_own_topic_configs, read_topic_configs
 from splitbrain.targets.kafka.connection import connect
 from splitbrain.targets.kafka.detect import CONTROLLER, DEFAULT_FACTOR, UNCLEAN_ELECTION, get_role, get_setting

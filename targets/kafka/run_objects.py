@@ -11,7 +11,7 @@ from typing import Any
 from kafka.protocol.admin import CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest, DescribeQuorumRequest
 
 from splitbrain.harness.core.errors import AccessError, Definite, UsageError
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.target_records import PlannedLoad
 from splitbrain.targets.kafka.admin import list_groups, read_metadata
 from splitbrain.targets.kafka.brokers import GROUP_COORDINATOR, Brokers, list_brokers

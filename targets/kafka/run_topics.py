@@ -7,7 +7,8 @@ from typing import Any
 
 from splitbrain.harness.core.errors import Definite, SetupError
 from splitbrain.harness.core.fixes import Risk
-from splitbrain.harness.core.protocols.target import Access, Leaders, Site
+from splitbrain.harness.core.protocols.site import Access, Site
+from splitbrain.harness.core.protocols.target import Leaders
 from splitbrain.harness.core.protocols.target_records import PlannedLoad
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.kafka import fixes, preflight, run_objects, topology

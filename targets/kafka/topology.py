@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.targets.database import ask_roles
 from splitbrain.targets.kafka.admin import Metadata, read_metadata, read_quorum
 from splitbrain.targets.kafka.brokers import identify_broker, list_brokers

@@ -26,7 +26,8 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
-from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.maelstrom import launch
 from splitbrain.harness.maelstrom.caller import Caller, ClientNetwork

@@ -12,7 +12,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.message import NO_KEY, PRECONDITION_FAILED
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, MicroOp
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.maelstrom.caller import Caller, ClientNetwork, Refused
 
 _NUMBER = re.compile(r"\d+$")

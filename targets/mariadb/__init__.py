@@ -20,7 +20,9 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.isolation import IsolationTable
 from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
-from splitbrain.harness.core.protocols.target import Access, Leaders, Recipe, Site
+from splitbrain.harness.core.protocols.recipe import Recipe
+from splitbrain.harness.core.protocols.site import Access, Site
+from splitbrain.harness.core.protocols.target import Leaders
 from splitbrain.harness.core.protocols.target_records import Limitations
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit

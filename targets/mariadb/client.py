@@ -15,7 +15,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.capabilities import Ext
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.targets.database import require_primaries
 from splitbrain.targets.mariadb import tables, topology
 from splitbrain.targets.mariadb.connection import MariadbConnection

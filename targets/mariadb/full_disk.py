@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from splitbrain.harness.core.protocols.full_disk import BALLAST_BYTES
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.mariadb import tables, topology
 from splitbrain.targets.sql.client import schema_name
 

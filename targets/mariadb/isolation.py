@@ -13,7 +13,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.isolation import Level
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.mariadb import tables, topology
 from splitbrain.targets.mariadb.client import SQL_MODE
 from splitbrain.targets.mariadb.group import read_member

@@ -6,7 +6,7 @@ import contextlib
 import posixpath
 from collections.abc import Collection, Sequence
 
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.targets.database import REQUEST_ERRORS
 from splitbrain.targets.mariadb.connection import MariadbConnection
 from splitbrain.targets.mariadb.topology import connect, read_galera_status, read_replica_status

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from splitbrain.harness.core.protocols.original_settings import Files, LiveSetting, StoredSettings
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.mariadb.settings import NO_SETTINGS, ROLE_VARIABLES
 from splitbrain.targets.mariadb.topology import connect
 from splitbrain.targets.mariadb.variables import is_on, read_variables

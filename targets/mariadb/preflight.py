@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError, is_denied
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
-from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.retries import format_retry_hint
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.targets.mariadb import tables, topology
 from splitbrain.targets.mariadb.group import read_member
 from splitbrain.targets.sql.client import schema_name

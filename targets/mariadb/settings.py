@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.mariadb.connection import MariadbConnection
 from splitbrain.targets.mariadb.fixes import read_persisted
 from splitbrain.targets.mariadb.topology import connect

@@ -14,7 +14,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
+from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.targets.mariadb.connection import PORT
 
 RECIPE = Recipe(apt=("mariadb-server",))  # with Galera and rsync

@@ -12,7 +12,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.targets.database import filter_servers, opening
 from splitbrain.targets.mariadb.connection import PORT, MariadbConnection
 from splitbrain.targets.mariadb.group import read_member

@@ -22,8 +22,9 @@ from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import Promise
+from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.protocols.shards import Shard
-from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.target_records import Limitations, SettingsReport
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit

@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 
 from splitbrain.harness.core.protocols.full_disk import BALLAST_BYTES
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.mongodb import collection, topology
 from splitbrain.targets.mongodb.connection import ask_if_allowed
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.original_settings import LiveSetting
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.mongodb import topology
 from splitbrain.targets.mongodb.connection import STANDALONE, UNAUTHORIZED, MongoConnection, Refused
 

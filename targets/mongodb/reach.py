@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.core.protocols.cluster import Caps
 from splitbrain.harness.core.protocols.containers import Survey
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.mongodb import collection, concerns

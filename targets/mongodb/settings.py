@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.mongodb import topology
 
 # The server tunes the first itself, takes the second from its host's name, and stores the others with its data.

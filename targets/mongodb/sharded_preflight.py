@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.protocols.containers import Survey
-from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import display_name, display_names
 from splitbrain.targets.mongodb import preflight, reach, sharding, topology

@@ -11,7 +11,7 @@ from collections.abc import Collection
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.shards import Shard
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.mongodb import collection, topology
 from splitbrain.targets.mongodb.connection import MongoConnection
 

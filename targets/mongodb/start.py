@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.target import Access, Node, Service, Site
+from splitbrain.harness.core.protocols.recipe import Service
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.targets.mongodb.connection import PORT, UNINITIATED, load_library
 from splitbrain.targets.mongodb.topology import connect

@@ -12,7 +12,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import REQUEST_ERRORS, filter_servers, opening
 from splitbrain.targets.mongodb.connection import ARBITER, PORT, PRIMARY, ROUTER, SECONDARY, STANDALONE, Member, MongoConnection

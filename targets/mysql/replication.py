@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.protocols.target import Access, Site
+from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.targets.mariadb import topology
 from splitbrain.targets.mariadb.connection import PORT, MariadbConnection
 from splitbrain.targets.mariadb.group import FAILURE_DETECTION_S, Member, read_member

@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.target import Node, Service, Site
+from splitbrain.harness.core.protocols.recipe import Service
+from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.targets.mariadb.connection import PORT
 
 VERSIONS = ("8.0.33", "8.4.2", "9.6.0")

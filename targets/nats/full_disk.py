@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.nats.run_streams import RunStreams
 
 BALLAST_BYTES = 16 * 1024  # several blocks, but within a small `max_payload`

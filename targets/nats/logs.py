@@ -14,7 +14,7 @@ from urllib.parse import unquote
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import Ext, Result
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.nats.connection import ConnectionClosed
 from splitbrain.targets.nats.reader import StreamReader
 from splitbrain.targets.nats.run_streams import RunStreams

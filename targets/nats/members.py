@@ -15,7 +15,8 @@ import json
 from collections.abc import AsyncIterator, Sequence
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.protocols.site import Access, Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.targets.nats import topology
 from splitbrain.targets.nats.connection import NatsConnection
 from splitbrain.targets.nats.start import admin_login, node_of_server

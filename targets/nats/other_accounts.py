@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import contextlib
 
-from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.protocols.target import Node, Site
+from splitbrain.harness.core.protocols.site import Node, Site
+from splitbrain.harness.core.util.formatting import format_name_list
 from splitbrain.targets.database import display_name
 from splitbrain.targets.http_get import get_json_object
 from splitbrain.targets.nats.detect import SEVERAL_ACCOUNTS

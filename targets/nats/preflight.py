@@ -13,14 +13,13 @@ import socket
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import Definite, Indefinite, NoStorageError, SetupError, UsageError
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
-from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.util.formatting import format_count, format_name_list
 from splitbrain.targets.database import display_name, serving_nodes
 from splitbrain.targets.http_get import get_json_object
 from splitbrain.targets.membership import list_absent_members

@@ -11,7 +11,7 @@ import json
 from typing import Any
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.nats import streams
 from splitbrain.targets.nats.connection import NOT_FOUND_CODES, NS_PER_S, NatsConnection, Refused
 from splitbrain.targets.nats.topology import PORT

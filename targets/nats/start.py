@@ -11,7 +11,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site, Wheel
+from splitbrain.harness.core.protocols.recipe import Recipe, Service, Wheel
+from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.targets.nats.topology import PORT, ROUTES_PORT
 
 DEBIAN_VERSION = "2.9.10"

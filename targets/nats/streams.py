@@ -16,7 +16,7 @@ from typing import Any
 from urllib.parse import quote
 
 from splitbrain.harness.core.protocols.entry_point import get_entry_point
-from splitbrain.harness.core.protocols.target import Site
+from splitbrain.harness.core.protocols.site import Site
 from splitbrain.harness.core.urls import is_by_url
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.nats.connection import NS_PER_S, NatsConnection, Refused

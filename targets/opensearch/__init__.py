@@ -17,7 +17,8 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
-from splitbrain.harness.core.protocols.target import Access, Recipe, Site
+from splitbrain.harness.core.protocols.recipe import Recipe
+from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.protocols.target_records import SettingsReport
 from splitbrain.harness.core.urls import Server, Url, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit

@@ -19,7 +19,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.urls import SERVER_NAME, is_by_url
 from splitbrain.targets.database import import_library
 from splitbrain.targets.tls import build_context, uses_tls

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.protocols.original_settings import LiveSetting
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.opensearch import topology
 from splitbrain.targets.opensearch.connection import Denied, Rejected, SearchConnection
 

@@ -13,7 +13,8 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.core.protocols.target import Node, Service, Site
+from splitbrain.harness.core.protocols.recipe import Service
+from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.targets.opensearch.connection import PORT, TRANSPORT_PORT
 
 PACKAGES = {

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.order_service.app.database import Command, RedisError, encode_command, read_reply
 from splitbrain.targets.quorum_store.client import PORT, QuorumClient
 

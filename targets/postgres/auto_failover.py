@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.core.protocols.containers import Container, find_option_value
-from splitbrain.harness.core.protocols.target import Access, Site
+from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import REQUEST_ERRORS
 from splitbrain.targets.postgres.topology import ask

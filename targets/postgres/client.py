@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.capabilities import Ext
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.targets.postgres.connection import PostgresConnection
 from splitbrain.targets.postgres.dialect import DIALECT
 from splitbrain.targets.postgres.tables import ADVISORY_LOCK_ID, choose_prefix, create_tables, list_schema

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.postgres import topology
 
 MAX_MESSAGE_BYTES, MIN_MESSAGE_BYTES = 4 * 1024 * 1024, 2048

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.isolation import Level
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.postgres.promises import ISOLATION_LEVELS_URL
 from splitbrain.targets.postgres.tables import choose_prefix, create_tables, place_tables
 from splitbrain.targets.postgres.topology import new_connection

@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from functools import partial
 
 from splitbrain.harness.core.protocols.original_settings import Files, LiveSetting, StoredSettings
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.postgres.patroni_settings import DYNAMIC_SETTINGS
 from splitbrain.targets.postgres.topology import ask
 

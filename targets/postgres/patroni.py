@@ -12,7 +12,7 @@ from typing import Any
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.protocols.target import Site
+from splitbrain.harness.core.protocols.site import Site
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.http_get import get_json_object
 

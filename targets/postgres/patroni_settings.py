@@ -13,7 +13,7 @@ from typing import Any
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.original_settings import Files, StoredSettings
-from splitbrain.harness.core.protocols.target import Access, Site
+from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.http_get import get_json_object, send_json

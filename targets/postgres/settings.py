@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.postgres.topology import ask
 
 PENDING_SQL = "select name, setting from pg_settings where pending_restart"

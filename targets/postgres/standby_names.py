@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.database import REQUEST_ERRORS, require_primaries, serving_nodes
 from splitbrain.targets.postgres import topology
 

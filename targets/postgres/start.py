@@ -17,7 +17,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
-from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
+from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.targets.postgres.connection import PORT
 
 RECIPE = Recipe(apt=("postgresql-15",))

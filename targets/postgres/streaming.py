@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.postgres import topology
 
 REFUSAL_S = 0.2  # a receiver that the primary refuses has exited by then

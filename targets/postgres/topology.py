@@ -15,7 +15,7 @@ from typing import Any
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.entry_point import VIA
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
-from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.targets.database import filter_servers, opening
 from splitbrain.targets.postgres.connection import PORT, PostgresConnection
 from splitbrain.targets.postgres.role_sessions import RoleSessions

@@ -22,7 +22,7 @@ from splitbrain.harness.clusters.clients.original_addresses import get_program_r
 from splitbrain.harness.core.errors import Definite, Indefinite, NotLeader, UsageError
 from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, ErrorTable, Result, methods
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.targets.program.process import MAX_ANSWER_BYTES, MAX_QUOTED_CHARS, ClientProcess, run_one_request
 

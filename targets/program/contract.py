@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from splitbrain.harness.clusters.client_site import site_at_addresses
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError
 from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, Result, client_of
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.program.calls import CALLS, WRITE_METHODS, Call, CallContext, Expectation
 from splitbrain.targets.program.client import READY, ProgramClient, build_client_class
 from splitbrain.targets.program.lossy_relay import LossyRelay

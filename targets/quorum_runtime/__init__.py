@@ -25,7 +25,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from splitbrain.harness.core.protocols.target import Node, Site
+from splitbrain.harness.core.protocols.site import Node, Site
 
 
 def program_files(patterns: Path) -> dict[str, Path]:

@@ -15,7 +15,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, Result
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.quorum_store.client_clock import OPS_WITHOUT_CLOCK, NodeClock
 
 PORT = 7070

@@ -21,7 +21,9 @@ from splitbrain.harness.core.primary_support import NoPrimary
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
-from splitbrain.harness.core.protocols.target import Access, Leaders, Recipe, Site
+from splitbrain.harness.core.protocols.recipe import Recipe
+from splitbrain.harness.core.protocols.site import Access, Site
+from splitbrain.harness.core.protocols.target import Leaders
 from splitbrain.harness.core.protocols.target_records import Limitations, SettingsReport
 from splitbrain.harness.core.urls import Server, Url
 from splitbrain.harness.core.util.deadlines import scale_limit

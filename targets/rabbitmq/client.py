@@ -15,7 +15,7 @@ from typing import Any, ClassVar, TypeVar
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import AckQueue, ErrorTable, Ext, Result
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.rabbitmq.connection import Message, RabbitConnection
 from splitbrain.targets.rabbitmq.contents import QueueContents
 from splitbrain.targets.rabbitmq.topology import QUEUE_PREFIX, connect, dead_letter_queue_name, list_queue_name, new_connection

@@ -12,7 +12,7 @@ import secrets
 import time
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.rabbitmq.connection import Message
 from splitbrain.targets.rabbitmq.topology import new_connection
 

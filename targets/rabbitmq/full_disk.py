@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.rabbitmq import topology
 
 MISSING_QUEUE = "splitbrain.nowhere"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.rabbitmq import preflight

@@ -12,7 +12,8 @@ from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
-from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
+from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.targets.rabbitmq.topology import JOINED_EXCHANGE, PORT, QUEUE_PREFIX
 
 RECIPE = Recipe(apt=("rabbitmq-server",))

@@ -17,7 +17,7 @@ from typing import Any
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import Ext
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.rabbitmq.client import Publisher, QueueRegistry
 from splitbrain.targets.rabbitmq.connection import Message
 from splitbrain.targets.rabbitmq.topology import new_connection

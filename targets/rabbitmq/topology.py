@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from contextlib import AbstractAsyncContextManager
 
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.database import opening
 from splitbrain.targets.rabbitmq.connection import RabbitConnection
 

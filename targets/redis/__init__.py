@@ -20,9 +20,10 @@ from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.log_recycling import Recycling
 from splitbrain.harness.core.protocols.maintenance import Action, UnsweptAction
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
+from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.protocols.shards import Shard
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
-from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
 from splitbrain.harness.core.protocols.target_records import Limitations
 from splitbrain.harness.core.urls import Server, Url, is_by_url
 from splitbrain.harness.core.util.deadlines import scale_limit

@@ -9,7 +9,7 @@ import asyncio
 
 from splitbrain.harness.core.errors import Definite, Unsupported
 from splitbrain.harness.core.protocols.log_recycling import Recycling
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.targets.redis import topology
 from splitbrain.targets.redis.connection import RedisConnection

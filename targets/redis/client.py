@@ -19,7 +19,7 @@ import msgspec
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import Answer, Counter, ErrorTable, Ext, MicroOp, OpenTransaction
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.redis.connection import RedisConnection
 from splitbrain.targets.redis.memory import EvictionGuard
 from splitbrain.targets.redis.objects import RedisObjects

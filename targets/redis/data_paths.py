@@ -6,7 +6,7 @@ import posixpath
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.core.protocols.target import Site
+from splitbrain.harness.core.protocols.site import Site
 from splitbrain.targets.redis.reach import ServerFacts
 from splitbrain.targets.redis.topology import ask_all, parse_info, sentinel_nodes
 

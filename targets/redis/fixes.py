@@ -10,7 +10,7 @@ from collections import Counter
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.fixes import Change, Risk
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.redis import topology
 

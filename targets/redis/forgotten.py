@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.core.protocols.target import Node, Site
+from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.redis import topology
 

@@ -8,7 +8,7 @@ Without either, no wait helps.
 from __future__ import annotations
 
 from splitbrain.harness.core.protocols.addresses import list_present_addresses
-from splitbrain.harness.core.protocols.target import Access, Site
+from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.redis import topology
 

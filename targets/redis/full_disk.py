@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.redis import topology
 from splitbrain.targets.redis.maintenance import rewrite_data_file
 

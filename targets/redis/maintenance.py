@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.redis import topology
 
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.core.protocols.target import Access, Site
+from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import REQUEST_ERRORS, serving_nodes
 from splitbrain.targets.membership import list_absent_members

@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Collection
 
 from splitbrain.harness.core.protocols.original_settings import Files, LiveSetting, StoredSettings
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.redis.settings import OWN_ADDRESSES, ROLE_SETTINGS, read_sentinel
 from splitbrain.targets.redis.topology import ask, sentinel_nodes
 

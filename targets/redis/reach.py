@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.containers import Survey
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.database import display_name
 from splitbrain.targets.redis.memory import MIB

@@ -19,7 +19,7 @@ from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.events.primaries import Diagnosis
 from splitbrain.harness.core.fixes import Change, Fix
 from splitbrain.harness.core.protocols.failover_managers import NO_FAILOVER
-from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.announced_addresses import explain_outside_hosts

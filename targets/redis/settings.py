@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.redis.topology import ask, sentinel_nodes
 
 OWN_ADDRESSES = re.compile(r"bind|bind-source-addr|.*-announce-(ip|ipv4|ipv6|client-ipv4|client-ipv6|hostname|human-nodename)")

@@ -19,7 +19,7 @@ from typing import Any
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import Ext
 from splitbrain.harness.core.protocols.shards import Shard
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.redis.client import RedisClient

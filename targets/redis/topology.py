@@ -13,7 +13,7 @@ from typing import Any
 
 from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.harness.core.protocols.addresses import list_present_addresses
-from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.targets.database import ask_roles, opening, require_primaries, serving_nodes
 from splitbrain.targets.redis.connection import RedisConnection
 

@@ -13,7 +13,7 @@ from urllib.parse import quote, unquote
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.s3.connection import Bucket
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from splitbrain.harness.core.errors import Indefinite
 from splitbrain.harness.core.protocols.full_disk import BALLAST_BYTES
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.s3.connection import Bucket, use_bucket
 from splitbrain.targets.s3.objects import NO_SPACE
 

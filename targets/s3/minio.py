@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 from splitbrain.harness.core.protocols.containers import Survey
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.database import REQUEST_ERRORS, serving_nodes
 from splitbrain.targets.membership import is_address_of, list_absent_members
 from splitbrain.targets.s3.connection import use_bucket

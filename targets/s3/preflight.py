@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
-from splitbrain.harness.core.protocols.target import Access, Site
+from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.database import REQUEST_ERRORS, display_name, display_names, serving_nodes

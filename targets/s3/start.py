@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import shlex
 
-from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
+from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.harness.core.urls import Server
 from splitbrain.targets.s3.connection import PORT
 

@@ -26,7 +26,7 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Answer, Counter, ErrorTable, Ext, MicroOp, OpenTransaction, Result
 from splitbrain.harness.core.protocols.entry_point import get_entry_point
 from splitbrain.harness.core.protocols.promise import OBJECTS
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.targets.database import display_name, require_primaries
 from splitbrain.targets.sql import objects
 from splitbrain.targets.sql.objects import Rows, SqlObjects

@@ -15,7 +15,7 @@ from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.subject import SqlCatalog
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Survey
-from splitbrain.harness.core.protocols.target import Access, Site
+from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.protocols.target_records import SettingsReport
 from splitbrain.harness.core.protocols.varied_sql import FIXED, SQL
 from splitbrain.harness.core.readiness import has_default_timeout

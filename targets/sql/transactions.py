@@ -15,7 +15,7 @@ from typing import Any, Protocol
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.generators.rng import Dice
 from splitbrain.harness.core.protocols.capabilities import MicroOp, Result
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.varied_sql import SQL
 from splitbrain.targets.sql.objects import Rows
 from splitbrain.targets.sql.statements import Statements, Table, bind_parameters, find_group

@@ -15,7 +15,7 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.events.subject import SqlCatalog
 from splitbrain.harness.core.generators.rng import Dice
 from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.varied_sql import FIXED, RANDOM, SQL, DrawnSql
 from splitbrain.targets.sql.statements import Dialect, build_statements
 

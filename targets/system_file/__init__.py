@@ -38,8 +38,9 @@ from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Contain
 from splitbrain.harness.core.protocols.copies import DiskRequest
 from splitbrain.harness.core.protocols.maintenance import Action
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
+from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
-from splitbrain.harness.core.protocols.target import Access, Site, Target, get_failover_time
+from splitbrain.harness.core.protocols.target import Target, get_failover_time
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count

@@ -14,7 +14,7 @@ from itertools import pairwise
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import Indefinite, SplitbrainError
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.scenarios.templates import Lookup, StepError, fill_text
 from splitbrain.targets.system_file.placeholders import list_names
 from splitbrain.targets.system_file.replies import Reply

@@ -16,8 +16,7 @@ from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.scenarios.bodies import check_files
-from splitbrain.harness.scenarios.file import MAX_FILE_BYTES
-from splitbrain.harness.scenarios.templates import HttpTemplate, StepError
+from splitbrain.harness.scenarios.templates import MAX_FILE_BYTES, HttpTemplate, StepError
 from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.targets.system_file.commands import Command
 from splitbrain.targets.system_file.item_defaults import add_defaults

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Sequence
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.system_file.item_removal import ItemRemoval, remove_in_batches
 from splitbrain.targets.system_file.items import Items
 from splitbrain.targets.system_file.replies import MISSING, OK

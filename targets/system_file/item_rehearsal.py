@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.system_file.items import PAGING_HINT, Items
 from splitbrain.targets.system_file.runner import name_node
 

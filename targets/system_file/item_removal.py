@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.scenarios.templates import HttpTemplate
 from splitbrain.targets.system_file.items import Items
 from splitbrain.targets.system_file.replies import OK, ItemId

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.op import MISSING_ID
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.system_file.key_log import KeyLog

@@ -15,7 +15,7 @@ import asyncio
 import itertools
 from collections.abc import Awaitable, Callable, Set
 
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.util.deadlines import finish_all
 from splitbrain.targets.system_file.listing import Listing, ListReader, explain_incomplete
 from splitbrain.targets.system_file.written_keys import WrittenKeys

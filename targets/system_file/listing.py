@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from urllib.parse import urljoin, urlsplit
 
 from splitbrain.harness.core.errors import Indefinite
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.scenarios.templates import HttpTemplate, StepError, shorten_value
 from splitbrain.targets.system_file.replies import MISSING, OK, ItemId, to_id, to_item_reply, to_number
 from splitbrain.targets.system_file.runner import Runner, StepResult, UnreadableReply

@@ -10,7 +10,7 @@ from fnmatch import fnmatchcase
 from splitbrain.harness.clusters.entry_points import find_entry_program
 from splitbrain.harness.core.errors import Indefinite
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.system_file.commands import NOT_FOUND_EXIT_CODES, Command, can_run_commands, run_command
 from splitbrain.targets.system_file.file import SystemFile
 from splitbrain.targets.system_file.ports import select_port

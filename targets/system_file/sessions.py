@@ -14,9 +14,9 @@ from typing import Any
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.masking import register_secrets
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.scenarios.answers import LOGIN_PATH
-from splitbrain.harness.scenarios.steps import MIN_SECRET_COOKIE, SECRET_HEADER
+from splitbrain.harness.scenarios.sending import MIN_SECRET_COOKIE, SECRET_HEADER
 from splitbrain.harness.scenarios.templates import StepError
 from splitbrain.targets.system_file.placeholders import encode_base64
 from splitbrain.targets.system_file.replies import EXPIRED, FAIL, OK, UNDECLARED, Reply

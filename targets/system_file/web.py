@@ -16,7 +16,7 @@ import h11
 from splitbrain.harness.core.error_words import name_error
 from splitbrain.harness.core.errors import Indefinite
 from splitbrain.harness.core.protocols.addresses import list_present_addresses
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.scenarios.answers import MAX_BODY_BYTES
 from splitbrain.harness.scenarios.bodies import MULTIPART, build_body
 from splitbrain.harness.scenarios.templates import HttpTemplate, Lookup, fill_text, fill_url

@@ -15,8 +15,9 @@ from typing import ClassVar
 
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
+from splitbrain.harness.core.protocols.recipe import Recipe
+from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
-from splitbrain.harness.core.protocols.target import Access, Recipe, Site
 from splitbrain.harness.core.protocols.target_records import Limitations, SettingsReport
 from splitbrain.targets.database import PASSWORD_OPTION, Database, build_snapshot_option
 from splitbrain.targets.tls import TLS_OPTIONS

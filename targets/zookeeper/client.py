@@ -19,7 +19,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.capabilities import Answer, ErrorTable, Ext, LeasedLock, MicroOp, OpenTransaction
 from splitbrain.harness.core.protocols.entry_point import get_entry_point
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.zookeeper.connection import Refused, ZookeeperConnection
 from splitbrain.targets.zookeeper.objects import ZookeeperObjects
 from splitbrain.targets.zookeeper.topology import (

@@ -16,7 +16,7 @@ from typing import Any
 from splitbrain.harness.core.errors import Definite, Indefinite, SplitbrainError, UsageError
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES, Consequence
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Survey
-from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.database import display_as_subject, display_name, display_names, serving_nodes

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
+from splitbrain.harness.core.protocols.site import Node, Site
 from splitbrain.targets.zookeeper.topology import PORT
 
 RECIPE = Recipe(apt=("libzookeeper-java", "libslf4j-java", "default-jre-headless"))

@@ -12,7 +12,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote, unquote
 
-from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.targets.database import filter_servers, opening
 from splitbrain.targets.tls import build_context
 from splitbrain.targets.zookeeper.connection import Refused, ZookeeperConnection

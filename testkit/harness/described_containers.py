@@ -7,7 +7,7 @@ from splitbrain.harness.clusters.attached.facts import add_named_files
 from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.clusters.detection import select_instance_nodes
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.run.preparation.survey import _inspect_systems
 
 RABBITMQ = "beam.smp -s rabbit boot"

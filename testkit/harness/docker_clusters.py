@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.core.protocols.cluster import ClusterSpec
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from testkit.harness.docker_target import Echo
 from testkit.harness.stored_events import to_pair
 

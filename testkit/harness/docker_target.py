@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import ClassVar
 
-from splitbrain.harness.core.protocols.target import Recipe, Service, Target
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
+from splitbrain.harness.core.protocols.target import Target
 
 PORT, PEER_PORT = 7000, 7001
 PROGRAM = Path(__file__).with_name("docker_node.py")

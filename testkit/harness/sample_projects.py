@@ -29,7 +29,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.images import ensure_images, recipe_tag
-from splitbrain.harness.core.protocols.target import Recipe
+from splitbrain.harness.core.protocols.recipe import Recipe
 
 READY_S = 120.0
 

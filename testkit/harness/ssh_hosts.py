@@ -17,7 +17,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.images import ensure_images, recipe_tag
-from splitbrain.harness.core.protocols.target import Recipe, Target
+from splitbrain.harness.core.protocols.recipe import Recipe
+from splitbrain.harness.core.protocols.target import Target
 
 LABEL = "splitbrain-test-ssh"
 CAPABILITIES = ["NET_ADMIN", "SYS_PTRACE", "SYS_NICE"]  # added to Docker's defaults, to match root on a real machine

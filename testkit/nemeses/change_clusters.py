@@ -14,7 +14,7 @@ from random import Random
 
 from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.core.protocols.fault import Running, View
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.readiness import await_node
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.store.plan import Plan

@@ -16,7 +16,9 @@ from random import Random
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.core.protocols.cluster import ClusterSpec, Ssh
 from splitbrain.harness.core.protocols.fault import View
-from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Target
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.registry import find
 from splitbrain.nemeses.bit_flip import BitFlip
 from splitbrain.nemeses.chunks import Chunks

@@ -19,7 +19,7 @@ import pytest
 from splitbrain.harness.clusters import volumes
 from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from testkit.harness.stored_events import to_pair
 
 AGENT = Path(__file__).parents[2] / "nemeses" / "agent"

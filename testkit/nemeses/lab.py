@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 AGENT = Path(__file__).parents[2] / "nemeses" / "agent"
 NET = "198.18.77."

@@ -25,7 +25,9 @@ from random import Random
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.core.protocols.points import POINT_EFFECT, SYNC_CALLS
-from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Target
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.nemeses import io_error
 from testkit.harness.stored_events import to_pair
 from testkit.nemeses.disk_clusters import TABLE, run_on_cluster

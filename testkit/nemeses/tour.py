@@ -28,7 +28,7 @@ from splitbrain.harness.core import registry
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec, Ssh
 from splitbrain.harness.core.protocols.fault import Running, View
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.nemeses.schedule.parameters import parse_parameters
 from testkit.harness.docker_target import PORT, Echo
 from testkit.harness.stored_events import to_pair

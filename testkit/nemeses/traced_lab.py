@@ -10,7 +10,7 @@ from splitbrain.harness.clusters.backends.agent import AgentBackend
 from splitbrain.harness.clusters.service_process import ServiceProcess
 from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
 from splitbrain.harness.core.protocols.points import CALLS, DETAILS, UNTRACED, list_point_effects
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.nemeses.schedule.point_conditions import split_point
 
 AGENT = [sys.executable, "-I", "-u", str(Path(__file__).parents[2] / "nemeses" / "agent")]

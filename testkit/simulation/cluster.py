@@ -22,7 +22,7 @@ from splitbrain.harness.core.overload import CPU, WINDOW_S
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, ClusterSpec, Status
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.copies import Copy, CopySource, PendingChange
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.restarts import NO_POLICY
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.store.logs import SERVICE_LOG

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.events.projects import Booted
 from splitbrain.harness.core.protocols.restarts import Sighting
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.restarts import Boot, Host, HostedContainer, RestartPolicy
 from testkit.simulation.servers import DOWN, Effect
 from testkit.simulation.world import World

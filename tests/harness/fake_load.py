@@ -8,7 +8,7 @@ from unittest.mock import patch
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.optional import with_defaults
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.readiness import await_recovery
 from splitbrain.harness.run.load import assembly
 from splitbrain.harness.run.load.assembly import LoadInputs, assemble_load

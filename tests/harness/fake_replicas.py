@@ -3,7 +3,8 @@
 import asyncio
 
 from splitbrain.harness.core.protocols.capabilities import ErrorTable
-from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.protocols.site import Access, Node
+from splitbrain.harness.core.protocols.target import Target
 
 NODES = [Node(f"n{i + 1}", i) for i in range(3)]
 

@@ -6,7 +6,8 @@ from splitbrain.checkers.set_full import SetFull
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import extract_phases
 from splitbrain.harness.core.events.collection import Events
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.store.plan import Plan

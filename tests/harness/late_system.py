@@ -6,7 +6,7 @@ from collections import defaultdict
 
 from splitbrain.harness.check.interface.protocol import CheckContext
 from splitbrain.harness.check.jobs.case import extract_phases
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.history.read import read_history

@@ -8,7 +8,7 @@ from unittest.mock import MagicMock
 
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker.attach import NUMBER, PROJECT
+from splitbrain.harness.clusters.docker.labels import NUMBER, PROJECT
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.recording.state.files_roots import DIRECTORY_BIT
 from splitbrain.harness.scenarios.containers import ContainerApplication

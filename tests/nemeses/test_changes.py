@@ -12,7 +12,8 @@ from splitbrain.harness.core.errors import Definite, Indefinite, Unsupported
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.maintenance import UnsweptAction, list_swept_actions
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.nemeses import maintenance, membership
 from splitbrain.nemeses.membership import Membership
 from splitbrain.nemeses.rolling import Rolling
@@ -84,7 +85,7 @@ class FakeCluster(ClusterDefaults):
         return View(NODES, {}, no_primaries, Random(1), 1.0, running=Running(self.target, self, self.access))
 
     def access(self, node):
-        from splitbrain.harness.core.protocols.target import Access
+        from splitbrain.harness.core.protocols.site import Access
 
         return Access(next(each for each in self.nodes if each.name == node), self, {}, 1.0)
 

@@ -15,7 +15,8 @@ from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, Completed
 from splitbrain.harness.core.protocols.fault import View
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.target_loading import register_option_secrets
 from splitbrain.nemeses.command import Command
 from splitbrain.nemeses.schedule.parameters import parse_parameters

@@ -13,7 +13,7 @@ import pytest
 
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.fault import View
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.nemeses.agent.disks import loops, volumes
 from splitbrain.nemeses.agent.disks.shutdown import shut_down
 from splitbrain.nemeses.agent.disks.slow import MAX_PROBE_S, DiskThrottler

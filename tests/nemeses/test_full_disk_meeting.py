@@ -9,7 +9,7 @@ from splitbrain.harness.core.errors import Indefinite
 from splitbrain.harness.core.protocols.cluster import Status
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.nemeses.shared import meeting_full_disk
 from splitbrain.nemeses.shared.meeting_full_disk import FullDiskMeeting
 

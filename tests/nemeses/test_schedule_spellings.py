@@ -9,7 +9,7 @@ from splitbrain.harness.core.aliases import list_node_aliases
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.fault import View
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.run.preflight.fault_notices import announce_decisions
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 from splitbrain.nemeses.schedule.random_values import ValueRange, parse_random_time

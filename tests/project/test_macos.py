@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.clusters import recipes
-from splitbrain.harness.core.protocols.target import Recipe, Wheel
+from splitbrain.harness.core.protocols.recipe import Recipe, Wheel
 from splitbrain.harness.store.events import read_events
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.macos import imitate_macos, imitation_unavailable_reason

@@ -17,7 +17,7 @@ from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.cluster import AgentHost, Cluster, ClusterDefaults, HostDefaults, LinkController
 from splitbrain.harness.core.protocols.fault import Fault, FaultDefaults, load_fault_class
 from splitbrain.harness.core.protocols.optional import with_defaults
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.store.resolve import load_cluster_class
 from splitbrain.nemeses.shared.node_by_node import delete_pods
 

@@ -12,7 +12,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
 
 from splitbrain.harness.clusters.recipes import local_programs
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from testkit.programs import needs_programs
 
 needs_micromamba = needs_programs("micromamba")

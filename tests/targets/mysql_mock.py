@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pymysql
 
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.targets.mariadb import Mariadb
 

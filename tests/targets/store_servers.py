@@ -11,7 +11,7 @@ from botocore.config import Config
 
 from splitbrain.harness.clusters.recipes import local_programs
 from splitbrain.harness.clusters.url.site import UrlSite
-from splitbrain.harness.core.protocols.target import Recipe
+from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.core.target_loading import create_target_for_urls, find_target_for_url, load_target_class
 from testkit.programs import require_program
 from testkit.servers import PASSWORD, find_free_port, make_folder, serve

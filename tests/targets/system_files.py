@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl
 from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.clusters.commands import run_cancellable, run_local_command
 from splitbrain.harness.core.protocols.containers import Instance
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target
 

@@ -9,7 +9,7 @@ import pytest
 from splitbrain.harness.clusters.url.session import confirm_writes
 from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.harness.core.protocols.containers import Instance, Survey
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.targets.consul import preflight as consul
 from splitbrain.targets.etcd import Etcd, attached
 from splitbrain.targets.etcd.coordination import CoordinatingClient

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from splitbrain.harness.core.errors import Definite, UsageError
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.targets.consul.connection import connect
 from tests.harness.runs import splitbrain
 from tests.targets.loopback_nodes import needs_micromamba, start_nodes, wait_until

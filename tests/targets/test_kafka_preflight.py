@@ -10,7 +10,7 @@ from splitbrain.harness.core.errors import AccessError, ProtectionError, UsageEr
 from splitbrain.harness.core.fault_gate import judge_faults, load_faults
 from splitbrain.harness.core.hazards import assess_survey
 from splitbrain.harness.core.protocols.containers import Instance
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target_records import PlannedLoad
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.planning.setup import set_up

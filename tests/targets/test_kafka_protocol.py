@@ -20,7 +20,7 @@ from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.core.errors import AccessError, Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.capabilities import Result
 from splitbrain.harness.core.protocols.containers import Instance
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.protocols.target_records import PlannedLoad
 from splitbrain.targets.kafka import admin
 from splitbrain.targets.kafka.brokers import Brokers, identify_broker

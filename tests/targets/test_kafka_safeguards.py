@@ -11,7 +11,7 @@ from splitbrain.harness.core.errors import Definite, SetupError, UsageError
 from splitbrain.harness.core.hazards import assess_survey
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target_records import PlannedLoad
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.targets.kafka import Kafka, admin, fixes, preflight, run_objects, run_topics, topology

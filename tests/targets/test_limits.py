@@ -11,7 +11,7 @@ import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Container, Survey
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.etcd import attached
 from splitbrain.targets.nats.logs import Logs
 from splitbrain.targets.nats.preflight import list_version_warnings

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from splitbrain.harness.core.errors import Indefinite
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.history.read import read_history
 from splitbrain.targets.maelstrom import client
 from tests.harness.runs import find_only_run, splitbrain

@@ -13,7 +13,7 @@ from splitbrain.harness.clusters.detection import adopt_instance_options, detect
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.core.util.install import install_hint

@@ -15,7 +15,7 @@ import requests
 
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Instance
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from testkit.programs import require_program
 from testkit.servers import PASSWORD, find_free_port, run_mariadb, run_postgres, run_rabbitmq, serve
 from testkit.url_servers import ask_postgres, run_standby, wait_until

@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.harness.core.protocols.containers import Instance
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.targets.membership import list_absent_members
 
 

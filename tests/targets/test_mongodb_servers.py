@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.harness.clusters.recipes import local_programs
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.mongodb import topology
 from testkit.lab import Lab, LoopbackSite
 from tests.targets.judged_surveys import default_faults

@@ -4,7 +4,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.targets.nats import other_accounts
 from splitbrain.targets.nats.detect import detect_nats
 from splitbrain.targets.nats.preflight import MIB, Survey, _add_limits

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from splitbrain.harness.clusters.client_site import ClientSite
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target_records import PlannedLoad
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.core.util.user_code import call_hook

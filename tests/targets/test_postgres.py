@@ -12,7 +12,7 @@ import pytest
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container, Instance
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.core.util.install import install_hint

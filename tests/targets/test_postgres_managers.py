@@ -8,7 +8,7 @@ import pytest
 from splitbrain.harness.clusters.attached.facts import add_named_files
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.containers import Container, Instance
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.targets.postgres import Postgres, topology
 from splitbrain.targets.postgres.managers import inspect_manager
 from tests.targets.tls_servers import make_target

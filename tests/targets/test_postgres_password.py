@@ -4,7 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.core.protocols.target import Access, Node, get_declared_options
+from splitbrain.harness.core.protocols.site import Access, Node
+from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.targets.postgres import Postgres, topology
 
 

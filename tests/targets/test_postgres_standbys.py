@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.targets.postgres import Postgres, client, topology
 
 PRIMARY, STANDBY = Node("n1", 0), Node("n2", 1)

@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Container, Instance, OfferedLogin
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.util.install import install_hint
 from splitbrain.targets.rabbitmq import RabbitMQ, connection, preflight, start, topology
 from splitbrain.targets.rabbitmq.connection import classify_error

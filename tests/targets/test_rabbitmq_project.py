@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from splitbrain.harness.core.primary_support import can_name_primary
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.protocols.target_records import PlannedLoad
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.preparation.decision import decide

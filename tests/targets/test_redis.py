@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.consequences import FAILOVER_CAUSES
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.targets.redis import Redis, client, connection, preflight, start, topology
 from splitbrain.targets.redis.connection import classify_error
 from splitbrain.targets.redis.topology import ask, find_primaries

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.watchers.absent_node import AbsentNode
 from splitbrain.targets.redis import Redis, topology

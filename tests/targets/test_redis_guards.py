@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.redis.client import RedisClient
 
 

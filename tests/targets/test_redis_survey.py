@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.core.protocols.containers import Instance
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.targets.redis import Redis, members, preflight
 from splitbrain.targets.redis.cache_settings import describe_cache_settings

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from splitbrain.harness.core.protocols.containers import Survey
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.target_loading import load_target_class, read_target_options
 from splitbrain.targets.mariadb.preflight import ServerState, _find_problem, _note_retries
 

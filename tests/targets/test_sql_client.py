@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.targets.sql.client import SqlClient
 
 N1, N2 = Node("n1", 0), Node("n2", 1)

@@ -13,7 +13,7 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.core.errors import SetupError, UsageError
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.rabbitmq.connection import _AbortableTransport
 from splitbrain.targets.sql.tls import explain_tls_error
 from splitbrain.targets.tls import build_context

@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Instance
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.restart_evidence import RestartEvidence
 from splitbrain.targets.mariadb import settings as mariadb
 from splitbrain.targets.redis import settings as redis

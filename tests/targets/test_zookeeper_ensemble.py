@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.targets.zookeeper import Zookeeper, preflight, topology
 from testkit.lab import Lab, LoopbackSite
 from testkit.programs import needs_programs

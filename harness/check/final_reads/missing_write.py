@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.util.formatting import format_name_list
 
 
 def describe_missing_write(write: str, acknowledgement: Op, lacking_nodes: Collection[str]) -> str:

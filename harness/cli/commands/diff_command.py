@@ -24,7 +24,8 @@ from splitbrain.harness.clusters.replicas.compare import Comparison, build_diffe
 from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.registry import Untrusted
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.store.assessment import find_leading_part

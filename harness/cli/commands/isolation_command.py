@@ -21,7 +21,8 @@ from msgspec.structs import replace
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
 from splitbrain.harness.core.masking import mask
 from splitbrain.harness.core.protocols.isolation import IsolationTable, MeasuresIsolation
-from splitbrain.harness.core.protocols.target import Site, Target
+from splitbrain.harness.core.protocols.site import Site
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.hangup import note_interruption

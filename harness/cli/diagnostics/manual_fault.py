@@ -38,8 +38,10 @@ from splitbrain.harness.core.hazards import Hazards
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.cluster import Cluster, ClusterSpec, ExcludedContainer
 from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
-from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site, Target, node_names
+from splitbrain.harness.core.protocols.site import Node, Site
+from splitbrain.harness.core.protocols.target import Target, node_names
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.store.plan import Plan

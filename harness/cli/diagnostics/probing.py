@@ -29,7 +29,9 @@ from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.core.protocols.target import Node, Recipe, Target
+from splitbrain.harness.core.protocols.recipe import Recipe
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.run.preparation.survey import (

@@ -12,7 +12,7 @@ from functools import partial
 from splitbrain.harness.clusters.clients.connect_gate import Route
 from splitbrain.harness.clusters.clients.own_sockets import is_own_address
 from splitbrain.harness.core.protocols.copies import AdvertisedAddress, Copy
-from splitbrain.harness.core.protocols.target import Site
+from splitbrain.harness.core.protocols.site import Site
 from splitbrain.harness.core.util.procfs import SocketAddress
 
 CONNECT_TIMEOUT_S = 2.0

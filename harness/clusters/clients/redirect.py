@@ -23,7 +23,7 @@ from typing import Any
 
 from splitbrain.harness.core.protocols.addresses import list_present_addresses
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
-from splitbrain.harness.core.protocols.target import Node, Site
+from splitbrain.harness.core.protocols.site import Node, Site
 
 Address = tuple[str, int]
 _site: ContextVar[Site | None] = ContextVar("the site of the client that runs now", default=None)

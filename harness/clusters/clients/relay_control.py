@@ -30,7 +30,7 @@ from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.events.faults import ClientRelayLost
 from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, Pair, PairEvidence, UndoEvidence
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.platforms import is_linux
 

@@ -23,16 +23,17 @@ from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker.copies.events import emit_origin
 from splitbrain.harness.clusters.docker.engine import LABEL, ROLE, RUN, Engine
 from splitbrain.harness.clusters.docker.images import helper_tag
+from splitbrain.harness.clusters.docker.labels import NUMBER, ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.launches import describe_launches
 from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, find_shared_namespaces
 from splitbrain.harness.clusters.docker.states import ContainerState, classify_container
-from splitbrain.harness.core.aliases import Aliases, format_exclusions, format_name_list, resolve_names
+from splitbrain.harness.core.aliases import Aliases, format_exclusions, resolve_names
 from splitbrain.harness.core.compose_option import format_path, has_project, split_compose_files
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec, ExcludedContainer
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.util.formatting import format_name_list
 
-PROJECT, SERVICE, NUMBER, ONEOFF = (f"com.docker.compose.{name}" for name in ("project", "service", "container-number", "oneoff"))
 CONTAINER_ONLY_LABELS = (NUMBER, ONEOFF, "com.docker.compose.config-hash")
 MAX_PROJECTS_SHOWN = 12
 SAME_STOP_WINDOW_S = 12.0  # `docker stop` gives each container ten seconds

@@ -32,7 +32,7 @@ from splitbrain.harness.clusters.docker.container_settings import register_conta
 from splitbrain.harness.clusters.docker.copies.disks_nodes import CopyDisks
 from splitbrain.harness.clusters.docker.copies.mover import describe_moving
 from splitbrain.harness.clusters.docker.copies.tracing import TracedCopy
-from splitbrain.harness.clusters.docker.created import CreatedContainers, remove_run
+from splitbrain.harness.clusters.docker.created import CreatedContainers
 from splitbrain.harness.clusters.docker.endpoints import FORWARDER, Endpoints
 from splitbrain.harness.clusters.docker.engine import RUN, Engine, run_labels
 from splitbrain.harness.clusters.docker.entry_point import resolve_entry_point, retrace_proxies
@@ -46,6 +46,7 @@ from splitbrain.harness.clusters.docker.maintenance import DockerMaintenance
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.non_members import classify_non_members, detect_members, find_non_members
 from splitbrain.harness.clusters.docker.proxy_backends import find_backends
+from splitbrain.harness.clusters.docker.removal import remove_run
 from splitbrain.harness.clusters.docker.restarter import DockerRestarter, RestartableCluster
 from splitbrain.harness.clusters.docker.roster import ChangingCluster
 from splitbrain.harness.clusters.docker.sdk_output import AttachedOutput, CreatedOutput
@@ -72,7 +73,9 @@ from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import UNTRACED
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.points import FAILED_CALL_EFFECT, POINT_EFFECT
-from splitbrain.harness.core.protocols.target import Node, Service, Target
+from splitbrain.harness.core.protocols.recipe import Service
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.util.deadlines import finish_all, scale_limit
 
 T = TypeVar("T")

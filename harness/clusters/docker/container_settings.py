@@ -13,11 +13,11 @@ from typing import Any
 
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker.attach import PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.container_files import open_files
-from splitbrain.harness.clusters.docker.copies.events import CONFIG_FILES, WORKING_DIR, describe_origin
 from splitbrain.harness.clusters.docker.copies.origins import Origins, describe_env_files, read_origins
 from splitbrain.harness.clusters.docker.engine import RUN, Engine, is_owner_alive
+from splitbrain.harness.clusters.docker.labelled_files import describe_origin
+from splitbrain.harness.clusters.docker.labels import CONFIG_FILES, PROJECT, SERVICE, WORKING_DIR
 from splitbrain.harness.core.private_values import list_tokens
 from splitbrain.harness.core.secret_search import MAX_FILE_BYTES, SECRETS_FOLDER, Settings, register_settings
 

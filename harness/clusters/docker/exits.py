@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.states import classify_container
 from splitbrain.harness.core.events.exits import ExitApart, ExitByOthers, JobFinished, NodeExit, UnexpectedExit
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 

@@ -25,14 +25,13 @@ from splitbrain.harness.clusters.attached.facts import (
 from splitbrain.harness.clusters.attached.restart_risks import assess_restart
 from splitbrain.harness.clusters.attached.sockets import parse_listening_ports, trace_calls
 from splitbrain.harness.clusters.docker.address_restore import read_addresses
-from splitbrain.harness.clusters.docker.created import LAUNCHER
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.health_watchers import find_health_watchers
 from splitbrain.harness.clusters.docker.helper import run_once
-from splitbrain.harness.clusters.docker.images import helper_tag
+from splitbrain.harness.clusters.docker.images import LAUNCHER, helper_tag
 from splitbrain.harness.clusters.docker.storage import add_storage, find_uninspected_sharers, probe_files
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.restarts import read_restart_policy
 
 TABLES = ("tcp", "tcp6")

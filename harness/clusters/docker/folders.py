@@ -17,9 +17,9 @@ from docker.errors import APIError
 
 from splitbrain.harness.clusters.attached.data_folders import ANONYMOUS_VOLUME, is_within
 from splitbrain.harness.clusters.docker.engine import ROLE, Engine
+from splitbrain.harness.clusters.docker.labels import WORKING_DIR
 
 MAX_INIT_DURATION = timedelta(minutes=5)  # init containers run shorter than this; a stopped service has usually run longer
-WORKING_DIR = "com.docker.compose.project.working_dir"
 NON_DATA_PATH = re.compile(  # folders for other things than data
     r"/((s?bin|lib\d*|boot|dev|proc|sys|run|var/run|etc)(/.*)?|usr|tmp|var|var/tmp|srv|opt|app|root|home(/[^/]+)?)?"
     r"|.*/(logs?|\.?cache|certs?|ssl|tls|pki|secrets?|keys?|conf|config|conf\.d|node_modules|site-packages|vendor|\.?venv|\.git|src|sources?"

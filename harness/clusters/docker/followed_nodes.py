@@ -34,7 +34,7 @@ from splitbrain.harness.core.protocols.cluster import (
     ClusterDefaults,
     HostDefaults,
 )
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 
 class FollowedNodes(DockerSite, ClusterDefaults, HostDefaults):

@@ -31,7 +31,8 @@ from splitbrain.harness.clusters.recipes import cache_root, conda_environment, p
 from splitbrain.harness.clusters.scripts import pack_script
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Say
-from splitbrain.harness.core.protocols.target import Recipe, Target
+from splitbrain.harness.core.protocols.recipe import Recipe
+from splitbrain.harness.core.protocols.target import Target
 
 BASE = "debian:bookworm-slim"
 DOCKER_HUB_PREFIX = re.compile(r"^((index\.)?docker\.io/)?(library/)?")  # optional prefixes of an official image's name
@@ -55,6 +56,8 @@ ERROR_CONTEXT_LINES = 12
 UNFINISHED = "-unfinished"  # tag suffix of the temporary image that is built without the recipe's Python packages
 FOLDERS_ARCHIVE = "folders.tar"
 PROXIES = ("http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
+FORWARDER = Path(__file__).parents[1] / "network" / "forward.py"
+LAUNCHER = f"{HOME}/launcher"
 
 
 def split_image_name(image: str) -> tuple[str, str]:
@@ -186,7 +189,7 @@ def _apt(packages: list[str] | tuple[str, ...]) -> str:
 def _helper_files() -> dict[str, bytes]:
     """Return path in the image -> content for the forwarder, the agent and the relay."""
     files = {**_list_files({"agent": _locate_package("splitbrain.nemeses") / "agent"}), **list_relay_files()}
-    return {**{name: path.read_bytes() for name, path in files.items()}, "forward.py": pack_script(Path(__file__).with_name("forward.py"))}
+    return {**{name: path.read_bytes() for name, path in files.items()}, "forward.py": pack_script(FORWARDER)}
 
 
 def list_relay_files() -> dict[str, Path]:

@@ -29,7 +29,7 @@ from splitbrain.harness.clusters.docker.states import STABLE_AFTER_S
 from splitbrain.harness.clusters.docker.stop_claims import describe_own_exit
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.events.cluster import LeftBehind
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.log_tail import quote_log
 

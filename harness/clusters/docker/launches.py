@@ -18,7 +18,7 @@ from splitbrain.harness.clusters.docker.storage import list_declared_mounts
 from splitbrain.harness.core.events.projects import Launches, ServiceLaunch
 from splitbrain.harness.core.protocols.containers import parse_start_time
 from splitbrain.harness.core.protocols.server_programs import ServerProgram, list_server_programs
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.written_secrets import has_written_secret
 
 

@@ -19,13 +19,13 @@ from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker.copies.marker import COPY_ROLE, remove_private_folder
-from splitbrain.harness.clusters.docker.created import remove_run
 from splitbrain.harness.clusters.docker.damage import describe_damage
 from splitbrain.harness.clusters.docker.engine import ATTACHED, LABEL, ROLE, RUN, Engine, is_owner_alive, run_labels
 from splitbrain.harness.clusters.docker.helper import run_once
 from splitbrain.harness.clusters.docker.images import AGENT, BASE, helper_tag
 from splitbrain.harness.clusters.docker.inspector import Inspector
 from splitbrain.harness.clusters.docker.leftover_data import remove_leftover_data
+from splitbrain.harness.clusters.docker.removal import remove_run
 from splitbrain.harness.clusters.docker.stop_claims import RECORD_ROLE
 from splitbrain.harness.clusters.docker.volumes import find_helper_image
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, format_error

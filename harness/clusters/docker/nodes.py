@@ -29,7 +29,8 @@ from splitbrain.harness.clusters.docker.stop_claims import StopClaims
 from splitbrain.harness.clusters.docker.watch import EventWatcher
 from splitbrain.harness.core.errors import LostError, SetupError
 from splitbrain.harness.core.protocols.cluster import Completed
-from splitbrain.harness.core.protocols.target import Node, Service
+from splitbrain.harness.core.protocols.recipe import Service
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.util.deadlines import scale_limit
 
 KILL_TIMEOUT_S, LAST_OUTPUT_TIMEOUT_S, POLL_INTERVAL_S, STATE_UPDATE_TIMEOUT_S = 12, 1.0, 0.02, 2.0

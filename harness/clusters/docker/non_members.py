@@ -17,7 +17,8 @@ from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.proxy_backends import read_calls
 from splitbrain.harness.clusters.services import classify_other_services
 from splitbrain.harness.core.protocols.cluster import Say
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.util.deadlines import scale_limit
 
 MAX_STARTUP_WAIT_S, POLL_INTERVAL_S = 60.0, 0.5

@@ -32,7 +32,8 @@ from splitbrain.harness.clusters.logins import settle_logins
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.cluster import Attach, Completed, ExcludedContainer
 from splitbrain.harness.core.protocols.containers import Container, Instance
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 
 _announced: set[str] = set()  # a project that is starting is inspected many times
 

@@ -12,7 +12,7 @@ from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.inspector import DEFAULT_GRACE_S
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.core.protocols.restarts import MAX_GRACE_S
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 
 def stop_at_once(engine: Engine, containers: NodeContainers, nodes: Sequence[Node], names: Sequence[str]) -> None:

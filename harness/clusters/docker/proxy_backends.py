@@ -13,7 +13,7 @@ from splitbrain.harness.clusters.attached.sockets import trace_backends, trace_c
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import inspect_containers, socket_tables
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 
 def find_backends(engine: Engine, nodes: Sequence[Node], apart: Collection[str]) -> list[str]:

@@ -18,7 +18,7 @@ from splitbrain.harness.clusters.docker.endpoints import Endpoints
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.inspector import Inspector
 from splitbrain.harness.core.protocols.cluster import Attach
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 
 @contextlib.asynccontextmanager

@@ -13,18 +13,17 @@ from docker.errors import NotFound
 from msgspec.structs import replace
 
 from splitbrain.harness.clusters.detection import detect_systems
-from splitbrain.harness.clusters.docker.attach import SERVICE, list_running_with_siblings, read_own_labels
-from splitbrain.harness.clusters.docker.copies.blueprint import Model
-from splitbrain.harness.clusters.docker.copies.leaving_out import list_needed_services
-from splitbrain.harness.clusters.docker.copies.starting import list_dependencies
+from splitbrain.harness.clusters.docker.attach import list_running_with_siblings, read_own_labels
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import inspect_containers
+from splitbrain.harness.clusters.docker.labels import SERVICE
+from splitbrain.harness.clusters.docker.model import Model, list_dependencies, list_needed_services
 from splitbrain.harness.clusters.docker.orchestrators import find_orchestrator
 from splitbrain.harness.clusters.store_users import find_store_users, list_bystanders
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.restarts import NO_POLICY, Host, HostedContainer, read_restart_policy
 
 # From this version, the Engine records exit code 255 for a container whose process is gone after a boot. Earlier ones record 0.

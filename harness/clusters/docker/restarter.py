@@ -24,7 +24,7 @@ from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.projects import Booted
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.restarts import HOST_RESTART_EFFECT, ONLY_ON_COPY, PROCESS_CRASH_EFFECT, Sighting
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.restarts import Boot, Host, read_restart_policy
 
 TRACED = "servers that are traced for crash points cannot be started by Docker alone"

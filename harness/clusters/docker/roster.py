@@ -29,7 +29,7 @@ from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.events.cluster import Basis, Change, NodeChanged
 from splitbrain.harness.core.events.run import Untested
 from splitbrain.harness.core.protocols.cluster import Cluster, ClusterSpec
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.util.deadlines import Deadline
 
 DETECTION_LIMIT_S, POLL_INTERVAL_S = 5.0, 0.25

@@ -29,7 +29,7 @@ from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.events.run import Untested
 from splitbrain.harness.core.protocols.cluster import SdkOutput
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.util.sdk_output import VARIABLE, Tail, make_piece
 
 MAX_FILE_BYTES = 64 << 20

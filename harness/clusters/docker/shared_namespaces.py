@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker.engine import ROLE, Engine
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 THREADS = 16
 

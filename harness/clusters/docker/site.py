@@ -8,7 +8,7 @@ from splitbrain.harness.clusters.docker.created import CreatedContainers
 from splitbrain.harness.clusters.docker.endpoints import Endpoints
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.core.protocols.cluster import ClusterSpec
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 
 class DockerSite:

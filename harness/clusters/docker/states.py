@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.labels import SERVICE
 
-SERVICE = "com.docker.compose.service"
 JUST_STARTED = re.compile(r"Up (Less than a second|\d seconds?)$")
 EXIT_CODE = re.compile(r"\((-?\d+)\)")
 STABLE_AFTER_S, POLL_INTERVAL_S = 10.0, 0.25  # Docker also counts a restart as successful after ten seconds

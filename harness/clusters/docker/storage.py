@@ -16,7 +16,7 @@ from splitbrain.harness.clusters.attached.restart_risks import Inspected
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import run_once
 from splitbrain.harness.clusters.docker.images import helper_tag
-from splitbrain.harness.clusters.docker.states import SERVICE
+from splitbrain.harness.clusters.docker.labels import SERVICE
 from splitbrain.harness.core.protocols.containers import Container, parse_start_time
 from splitbrain.harness.core.util import file_probe
 

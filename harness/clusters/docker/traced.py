@@ -11,7 +11,7 @@ from splitbrain.harness.clusters.docker.engine import run_labels
 from splitbrain.harness.clusters.docker.helper import agent_argv
 from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
 from splitbrain.harness.core.protocols.cluster import ClusterSpec
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 
 async def open_tracer(points: TracedNodes, spec: ClusterSpec, created: CreatedContainers | None = None) -> None:

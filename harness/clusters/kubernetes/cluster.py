@@ -27,7 +27,6 @@ from splitbrain.harness.clusters.kubernetes.pods import Pod
 from splitbrain.harness.clusters.kubernetes.record import RunRecord
 from splitbrain.harness.clusters.kubernetes.selection import PodSelection, select_pods
 from splitbrain.harness.clusters.services import classify_other_services
-from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
 from splitbrain.harness.core.events.cluster import ClusterDescribed, EndpointsChosen, Tidied, UntestedApplication
 from splitbrain.harness.core.events.run import Warned
@@ -43,7 +42,9 @@ from splitbrain.harness.core.protocols.cluster import (
 )
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.util.formatting import format_name_list
 
 
 class KubernetesCluster(ClusterDefaults):

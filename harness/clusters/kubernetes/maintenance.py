@@ -27,11 +27,10 @@ from splitbrain.harness.clusters.kubernetes.selection import (
     open_namespace,
     select_pods,
 )
-from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Attach, Diagnosis, Say
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.util.formatting import format_count, format_name_list
 
 
 def diagnose_namespace(attach: Attach) -> list[Diagnosis]:

@@ -24,7 +24,8 @@ from splitbrain.harness.clusters.logins import settle_logins
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.containers import Container, Instance
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.util.procfs import LISTENING, parse_sockets
 
 LISTEN_SETTING = re.compile(r"[^=]*(listen|bind)[^=]*=", re.IGNORECASE)

@@ -10,11 +10,12 @@ from typing import NamedTuple
 
 from splitbrain.harness.clusters.kubernetes.kubectl import UNTOUCHED, Kubectl, KubectlError, build_argv, run_kubectl, summarize_stderr
 from splitbrain.harness.clusters.kubernetes.pods import Pod
-from splitbrain.harness.core.aliases import Aliases, format_exclusions, format_name_list, resolve_names
+from splitbrain.harness.core.aliases import Aliases, format_exclusions, resolve_names
 from splitbrain.harness.core.errors import SetupError, StartingError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach, ExcludedContainer
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.urls import strip_credentials
+from splitbrain.harness.core.util.formatting import format_name_list
 
 ALLOW_LABEL = "splitbrain/allow"
 NAMESPACE_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")

@@ -56,7 +56,9 @@ from splitbrain.harness.core.protocols.cluster import (
 )
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.private_targets import MessageTarget
-from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Target
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.util.platforms import CONTAINER_HINT, explain_linux_need, is_linux, require_linux
 from splitbrain.harness.core.util.sdk_output import OutputFolder
 

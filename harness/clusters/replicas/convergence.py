@@ -20,7 +20,8 @@ import msgspec
 from splitbrain.harness.clusters.replicas.differences import ReplicaSnapshot, find_differences, format_difference, snapshot_replicas
 from splitbrain.harness.core.events.replicas import ConvergenceResult, Difference, Entry, HealedPeriod
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
-from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.util import clock
 
 POLL_INTERVAL_S, DIVERGED_POLL_INTERVAL_S = 1.0, 0.25

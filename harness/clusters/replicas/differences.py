@@ -26,7 +26,8 @@ from splitbrain.harness.core.error_words import explain_error
 from splitbrain.harness.core.events.replicas import Difference, Dump, canonical_json
 from splitbrain.harness.core.leader_groups import list_node_names
 from splitbrain.harness.core.protocols.capabilities import Replica, client_of, is_blocking, missing
-from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.protocols.site import Access, Node
+from splitbrain.harness.core.protocols.target import Target
 
 T = TypeVar("T")
 MAX_LISTED_ELEMENTS, MAX_VALUE_CHARS = 5, 60  # number of elements, and characters of a value, in the output

@@ -14,7 +14,8 @@ from typing import NamedTuple
 from splitbrain.harness.clusters.recipes import local_programs, python_packages, recipe_hash
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Say
-from splitbrain.harness.core.protocols.target import Recipe, Target
+from splitbrain.harness.core.protocols.recipe import Recipe
+from splitbrain.harness.core.protocols.target import Target
 
 NO_FILES: Mapping[str, Path] = MappingProxyType({})
 

@@ -56,7 +56,9 @@ from splitbrain.harness.core.protocols.cluster import (
     Status,
 )
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.core.protocols.target import Node, Service, Target
+from splitbrain.harness.core.protocols.recipe import Service
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.util.deadlines import finish_all
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 

@@ -24,7 +24,7 @@ from splitbrain.harness.clusters.ssh.hosts import parse_hosts
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import ExcludedContainer, Ssh
 from splitbrain.harness.core.protocols.containers import Container, Instance
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 LIST_SERVICES_SCRIPT = r"""
 import glob, json, os, re, socket

@@ -16,7 +16,7 @@ from splitbrain.harness.clusters.clients.url_relay import UrlRelay
 from splitbrain.harness.clusters.url.site import UrlSite
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.fault_backend import Evidence, HealEvidence, Mechanism, Pair, PairEvidence, UndoEvidence
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 RELAY = "relay for the run's client connections"
 MECHANISMS = {EFFECT: RELAY, "reset": RELAY, "shape:delay": RELAY, "command": "a shell on this machine"}  # effect -> its mechanism

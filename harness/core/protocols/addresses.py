@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from splitbrain.harness.core.protocols.optional import SiteDefaults, with_defaults
-from splitbrain.harness.core.protocols.target import Node, Site
+from splitbrain.harness.core.protocols.site import Node, Site
 
 MOVING_ADDRESSES = "moving-addresses"
 ADDRESS_EFFECT = "address"  # a cluster with a `mover` has it

@@ -30,7 +30,8 @@ from splitbrain.harness.core.protocols.node_changes import NodeEditor
 from splitbrain.harness.core.protocols.optional import Defaults
 from splitbrain.harness.core.protocols.recreation import Recreator
 from splitbrain.harness.core.protocols.restarts import Restarter
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 
 Say = Callable[[str], None]  # prints a line for the user
 EMPTY_ENV: Mapping[str, str] = MappingProxyType({})

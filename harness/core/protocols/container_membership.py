@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from typing import Protocol, runtime_checkable
 
 from splitbrain.harness.core.protocols.containers import Container, Launch
-from splitbrain.harness.core.protocols.target import Access, Membership, Target
+from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.protocols.target import Membership, Target
 
 
 class ContainerMembership(Membership, Protocol):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple, Protocol, runtime_checkable
 
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.util.proxies import SESSION_PROXIES
 
 VIA = "via entry point"  # the key in a client's options that holds the `EntryPoint`; with its spaces, it is no target's option

@@ -25,7 +25,8 @@ from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.harness.core.protocols.impact import Impact
 from splitbrain.harness.core.protocols.optional import Defaults, with_defaults
 from splitbrain.harness.core.protocols.points import Hit
-from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.readiness import await_node
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.util.removed_members import reject_removed_members

@@ -10,7 +10,7 @@ from typing import Literal, Protocol, runtime_checkable
 
 import msgspec
 
-from splitbrain.harness.core.protocols.target import Site
+from splitbrain.harness.core.protocols.site import Site
 
 TABLE_CONNECTIONS = 4  # two sessions, an observer and a status query
 ISOLATION_TABLE_NOTE = "`splitbrain run` with --isolation-table lists the anomalies at each isolation level"

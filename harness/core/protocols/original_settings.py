@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import ClassVar, NamedTuple, Protocol, runtime_checkable
 
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 
 Files = Mapping[str, str]  # path within a data folder -> text
 

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from typing import Protocol, runtime_checkable
 
 from splitbrain.harness.core.protocols.fault_backend import Evidence
-from splitbrain.harness.core.protocols.target import Site
+from splitbrain.harness.core.protocols.site import Site
 
 RECREATION_EFFECT = "recreation"
 STEP_LIMIT_S = 300.0  # for `down`, for `up`, and for what follows that

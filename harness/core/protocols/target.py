@@ -21,13 +21,9 @@ from splitbrain.harness.core.protocols.containers import Container, Instance, Su
 from splitbrain.harness.core.protocols.full_disk import FullDiskActions
 from splitbrain.harness.core.protocols.log_recycling import Recycling
 from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
-from splitbrain.harness.core.protocols.recipe import Recipe as Recipe
-from splitbrain.harness.core.protocols.recipe import Service as Service
-from splitbrain.harness.core.protocols.recipe import Wheel as Wheel
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
 from splitbrain.harness.core.protocols.shards import Shard
-from splitbrain.harness.core.protocols.site import Access as Access
-from splitbrain.harness.core.protocols.site import Node as Node
-from splitbrain.harness.core.protocols.site import Site as Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 from splitbrain.harness.core.protocols.snapshots import SnapshotLogs
 from splitbrain.harness.core.protocols.status import StatusInvariant
 from splitbrain.harness.core.protocols.target_records import Limitations, PlannedLoad, RunFacts, SettingsReport

@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 from splitbrain.harness.core.events.subject import SqlCatalog
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 
 SQL = "sql"  # the name of the option, and of the key in `ext`
 RANDOM, FIXED = "random", "fixed"  # values of the option: draw variants from the seed; use one schema with one statement per micro-op

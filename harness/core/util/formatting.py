@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import groupby
 
 from splitbrain.harness.core.masking import mask_distinctive
 
 # Commands to CI servers in a job's output: `::error::` at the start of a line, `##[error]` and `##vso[…]` anywhere.
 _LINE_COMMAND, _INLINE_COMMAND = re.compile(r"^(\s*):(?=:[A-Za-z])"), re.compile(r"#(?=#(?:vso|teamcity)?\[)")
+MAX_NAMES_SHOWN = 8
 
 
 def escape_line(text: str) -> str:
@@ -69,3 +70,9 @@ def format_percent(part: int, whole: int) -> str:
         return "100 %" if part else "0 %"
     percent = 100 * part / whole
     return f"{min(99, round(percent))} %" if percent >= 10 else f"{percent:.2g} %"
+
+
+def format_name_list(names: Sequence[str]) -> str:
+    """Join names for a message, abbreviating a long list to "a, b and 3 more"."""
+    hidden_count = len(names) - MAX_NAMES_SHOWN
+    return ", ".join(names[:MAX_NAMES_SHOWN]) + (f" and {hidden_count} more" if hidden_count > 0 else "")

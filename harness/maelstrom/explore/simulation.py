@@ -27,7 +27,7 @@ from splitbrain.harness.core.generators.basic import lift
 from splitbrain.harness.core.message import ERROR_NAMES, BadLine, add_id, encode, encode_envelope, is_client, parse_message, read_body
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from splitbrain.harness.core.protocols.capabilities import Result
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 from splitbrain.harness.maelstrom.caller import Caller
 from splitbrain.harness.maelstrom.explore.order import DeliveryPolicy, Order, PlannedOp

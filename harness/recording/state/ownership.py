@@ -13,9 +13,10 @@ from typing import Any, NamedTuple
 
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker.attach import PROJECT, read_own_labels
+from splitbrain.harness.clusters.docker.attach import read_own_labels
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.host_paths import find_host_path
+from splitbrain.harness.clusters.docker.labels import PROJECT
 from splitbrain.harness.clusters.docker.record import record_halt
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.recording.state.programs import run_in_container

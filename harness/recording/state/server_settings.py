@@ -6,7 +6,7 @@ import contextlib
 import re
 from collections.abc import Callable
 
-from splitbrain.harness.core.aliases import format_name_list
+from splitbrain.harness.core.util.formatting import format_name_list
 from splitbrain.harness.scenarios import queries
 from splitbrain.harness.scenarios.queries import Server
 

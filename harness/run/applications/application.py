@@ -16,7 +16,7 @@ from splitbrain.harness.core.node_roles import list_serving_nodes, make_applicat
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.readiness import await_node, await_ready, retry_hook
 from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.user_code import call_hook

@@ -11,7 +11,7 @@ from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.entry_point import VIA, EntryPoint
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.protocols.site import Access, Node, Site
 
 
 class ClientRoutes:

@@ -23,7 +23,8 @@ from typing import NamedTuple, Protocol, runtime_checkable
 from msgspec.structs import replace
 
 from splitbrain.harness.core.protocols.points import Call, CallPattern
-from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.readiness import PROBE_TIMEOUT_S
 from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.run.crashes.gaps import MIN_SHARE

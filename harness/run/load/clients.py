@@ -13,7 +13,7 @@ from splitbrain.harness.core.events.load import Backoff, ClientsPaused
 from splitbrain.harness.core.events.run import Untested
 from splitbrain.harness.core.protocols.capabilities import is_blocking
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.write_samples import IS_SAMPLING
 from splitbrain.harness.run.clients.client_routes import ClientRoutes, EntryRoutes

@@ -14,8 +14,8 @@ import msgspec
 import yaml
 
 from splitbrain.harness.check.remedies.shared_data import explain_unsafe_change
-from splitbrain.harness.clusters.docker.copies.blueprint import escape_dollars
 from splitbrain.harness.clusters.docker.copies.dependents import list_recreated
+from splitbrain.harness.clusters.docker.model import escape_dollars
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.events.projects import ServiceLaunch
 from splitbrain.harness.core.fix_steps import STEPS_KEY, STEPS_PREFIX, Step, format_steps, format_steps_call, format_unlock

@@ -30,7 +30,8 @@ from splitbrain.harness.core.protocols.points import OPTIONAL_POINT_EFFECT, POIN
 from splitbrain.harness.core.protocols.private_targets import MessageTarget, has_fixed_load
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
 from splitbrain.harness.core.protocols.shards import list_shards
-from splitbrain.harness.core.protocols.target import Access, Target, get_failover_time, get_limitations, node_names
+from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.protocols.target import Target, get_failover_time, get_limitations, node_names
 from splitbrain.harness.core.protocols.target_records import PlannedLoad
 from splitbrain.harness.core.protocols.varied_sql import SQL, HasVariedSql
 from splitbrain.harness.core.protocols.workload import Workload

@@ -21,7 +21,8 @@ from splitbrain.harness.core.events.subject import Promised
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.entry_point import AdaptsToEntryPoint, EntryPoint
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit

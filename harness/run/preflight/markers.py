@@ -11,7 +11,8 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols import capabilities
-from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.util.user_code import call_in_thread
 
 VALUE = 1

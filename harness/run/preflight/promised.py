@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from splitbrain.harness.core.events.base import Emit
 from splitbrain.harness.core.events.subject import ClientAssumptions, Overwrites, Promised, SettingsOverridden, SqlPrepared, Waived
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.harness.core.protocols.varied_sql import HasVariedSql
 from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.run.planning.setup import Setup

@@ -18,12 +18,13 @@ from splitbrain.harness.clusters.admission import (
     is_agreed,
     print_notices,
 )
-from splitbrain.harness.core.aliases import format_exclusions, format_name_list
+from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.isolation import TABLE_CONNECTIONS
 from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.util.formatting import format_name_list
 from splitbrain.harness.run.preparation.database import may_load_application
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.real_effects import NOTHING_SENT, OPTION, ask_about_real_effects, find_original

@@ -13,17 +13,19 @@ from splitbrain.harness.clusters.detection import DetectedSystem, detect_systems
 from splitbrain.harness.clusters.docker.copies.running_original import find_running_original
 from splitbrain.harness.clusters.docker.project import Project, open_project
 from splitbrain.harness.clusters.logins import remember_refusal, settle_logins
-from splitbrain.harness.core.aliases import Aliases, format_name_list, resolve_names
+from splitbrain.harness.core.aliases import Aliases, resolve_names
 from splitbrain.harness.core.errors import Definite, Indefinite, SplitbrainError
 from splitbrain.harness.core.events.projects import MissingSettings
 from splitbrain.harness.core.options import ALL_FOLLOWING
 from splitbrain.harness.core.protocols.cluster import Attach, Say
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.original_settings import HasLiveSettings, LiveSetting
-from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util import clock
 from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.util.formatting import format_name_list
 from splitbrain.harness.run.preparation.chosen_settings import ChosenSettings
 from splitbrain.harness.run.preparation.startup import await_startup
 from splitbrain.harness.run.preparation.survey import create_target, inspect_project

@@ -32,8 +32,8 @@ class Original(NamedTuple):
 def find_original(plan: Plan) -> Original:
     """Ask the Engine from which files the plan's containers were started. FILE stands for files that are not known."""
     from splitbrain.harness.clusters.docker.attach import select_containers
-    from splitbrain.harness.clusters.docker.copies.events import describe_origin
     from splitbrain.harness.clusters.docker.engine import Engine
+    from splitbrain.harness.clusters.docker.labelled_files import describe_origin
 
     with contextlib.closing(Engine()) as engine, engine.translate_errors("inspecting the containers"):
         names = [node.label for node in select_containers(engine, plan.attach).nodes]

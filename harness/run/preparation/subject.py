@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.events.subject import Gaps, Subject
-from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.util.formatting import format_count, format_name_list
 from splitbrain.harness.run.preparation.decision import Decision
 from splitbrain.harness.run.preparation.survey import SystemReport
 from splitbrain.harness.run.preparation.untested import list_gaps_of_run

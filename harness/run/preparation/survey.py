@@ -56,7 +56,8 @@ from splitbrain.harness.core.protocols.cluster import Attach, Cluster, Ssh
 from splitbrain.harness.core.protocols.containers import DEFAULT_FAULTS, Container, Instance, Survey
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
-from splitbrain.harness.core.protocols.target import Node, Site, Target, get_declared_options
+from splitbrain.harness.core.protocols.site import Node, Site
+from splitbrain.harness.core.protocols.target import Target, get_declared_options
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.core.restart_evidence import Settings
 from splitbrain.harness.core.shared_data import SharedData

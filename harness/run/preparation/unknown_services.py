@@ -18,8 +18,8 @@ from splitbrain.harness.clusters.attached.restart_risks import DATA_PATH
 from splitbrain.harness.clusters.detection import DetectedSystem
 from splitbrain.harness.clusters.known_stores import COORDINATORS
 from splitbrain.harness.clusters.services import HOST_IN_TEXT, IDLE_PROGRAMS, get_service_name, list_named_hosts, map_services
-from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.util.formatting import format_name_list
 
 SCRIPT_SUFFIXES = (".py", ".js", ".rb", ".jar", ".dll")
 SETTINGS_FILE = re.compile(r"\.(conf|cnf|cfg|ini|ya?ml|toml|json|xml|properties|env|pem|crt|key|sh)$")

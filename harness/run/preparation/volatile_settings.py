@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import hashlib
 
-from splitbrain.harness.core.protocols.target import Node, Site, Target
+from splitbrain.harness.core.protocols.site import Node, Site
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.restart_evidence import HasVolatileSettings, ServerSettings, Settings
 from splitbrain.harness.core.util.deadlines import scale_limit
 

@@ -27,7 +27,8 @@ from splitbrain.harness.core.node_roles import list_controllers, list_data_nodes
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.expected_writes import ExpectsWrites
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.core.system_files import FileTarget
 from splitbrain.harness.core.util import clock

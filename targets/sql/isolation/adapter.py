@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import ClassVar, NamedTuple, Protocol
 
 from splitbrain.harness.core.protocols.isolation import Level
-from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.protocols.site import Access
 from splitbrain.targets.sql.client import Connection
 
 TABLE = "probe"  # after the run's prefix

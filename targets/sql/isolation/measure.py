@@ -13,7 +13,7 @@ from functools import partial
 
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError
 from splitbrain.harness.core.protocols.isolation import Cell, IsolationTable, Statement
-from splitbrain.harness.core.protocols.target import Access, Site
+from splitbrain.harness.core.protocols.site import Access, Site
 from splitbrain.targets.database import REQUEST_ERRORS, Database, display_name, serving_nodes
 from splitbrain.targets.sql.client import Connection
 from splitbrain.targets.sql.isolation.adapter import TABLE, Adapter, Profile, Session

@@ -24,7 +24,7 @@ from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.optional import with_defaults
 from splitbrain.harness.core.protocols.schedule import ScheduleCluster, ScheduleRequest
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.readiness import await_ready
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history

@@ -15,7 +15,8 @@ from splitbrain.harness.core.errors import Unsupported, UsageError
 from splitbrain.harness.core.events.exits import UnexpectedExit
 from splitbrain.harness.core.protocols.containers import Container, Launch
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.nemeses.membership import Membership
 from splitbrain.nemeses.shared.container_change import ContainerChange

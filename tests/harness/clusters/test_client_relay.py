@@ -14,7 +14,7 @@ from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clien
 from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
 from splitbrain.harness.clusters.clients.relay_control import ClientRelay, can_filter_sockets
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from testkit.harness.stored_events import to_pair
 
 pytestmark = pytest.mark.skipif(not can_filter_sockets(), reason="needs the right to filter TCP sockets")

@@ -11,7 +11,8 @@ from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.recipes import local_programs, recipe_hash
 from splitbrain.harness.core import readiness
 from splitbrain.harness.core.errors import SetupError, UsageError
-from splitbrain.harness.core.protocols.target import Recipe, Target
+from splitbrain.harness.core.protocols.recipe import Recipe
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.targets.database import choose_recipe
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.programs import needs_programs

@@ -19,7 +19,7 @@ from splitbrain.harness.core.events.exits import StartFailed
 from splitbrain.harness.core.op import FAIL, NEMESIS, OK, Op
 from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.history.history import History
 from splitbrain.harness.run.crashes import runner
 from splitbrain.harness.store.events import EventLog

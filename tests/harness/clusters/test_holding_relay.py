@@ -11,7 +11,7 @@ from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clien
 from splitbrain.harness.clusters.clients import socket_filter
 from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
 from splitbrain.harness.clusters.clients.holding_relay import HoldingRelay
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 N1 = Node("n1", 0)
 REQUESTS, ANSWERS = (ALL_CLIENTS, "n1"), ("n1", ALL_CLIENTS)

@@ -9,7 +9,7 @@ from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNames
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.cluster import HostDefaults
 from splitbrain.harness.core.protocols.optional import with_defaults
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 ON_HOST = "it uses the network of its host"
 

@@ -13,7 +13,7 @@ import pytest
 from splitbrain.harness.clusters import recipes
 from splitbrain.harness.clusters.recipes import cache_root, local_programs, python_packages, recipe_hash, wheel_programs
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.protocols.target import Recipe, Wheel
+from splitbrain.harness.core.protocols.recipe import Recipe, Wheel
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

@@ -6,7 +6,9 @@ from splitbrain.harness.clusters.local.cluster import LocalCluster
 from splitbrain.harness.clusters.node_versions import version_mechanisms
 from splitbrain.harness.clusters.ssh.bundles import Bundles
 from splitbrain.harness.core.protocols.cluster import ClusterSpec
-from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Target, Wheel
+from splitbrain.harness.core.protocols.recipe import Recipe, Service, Wheel
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 
 
 class Db(Target):

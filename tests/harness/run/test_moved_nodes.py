@@ -13,7 +13,7 @@ from splitbrain.harness.core.failures import find_failure
 from splitbrain.harness.core.failures.layout import Layout
 from splitbrain.harness.core.protocols.addresses import Move
 from splitbrain.harness.core.protocols.containers import Container, Instance
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.run.preparation.addressing import survey_addressing
 from splitbrain.harness.run.preparation.survey import NodeRow
 from splitbrain.harness.run.recovery import moved_nodes

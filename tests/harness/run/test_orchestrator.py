@@ -7,7 +7,8 @@ import pytest
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.cluster import ClusterDescribed
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults, Status
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.run import orchestrator
 from splitbrain.harness.run.planning.setup import Setup

@@ -12,7 +12,8 @@ from splitbrain.harness.clusters.docker.leftover_data import remove_leftover_dat
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target

@@ -12,7 +12,7 @@ import splitbrain as sb
 from splitbrain.harness.cli.commands import run_command, scenario_command
 from splitbrain.harness.cli.main import main
 from splitbrain.harness.clusters.docker import attach, engine
-from splitbrain.harness.clusters.docker.copies.events import CONFIG_FILES, ENV_FILES, WORKING_DIR
+from splitbrain.harness.clusters.docker.labels import CONFIG_FILES, ENV_FILES, WORKING_DIR
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.run.preparation import real_effects
 

@@ -13,7 +13,7 @@ from itertools import islice
 from pathlib import Path
 
 from splitbrain.harness.clusters.docker.copies.binds import list_binds
-from splitbrain.harness.clusters.docker.copies.blueprint import Model
+from splitbrain.harness.clusters.docker.model import Model
 from splitbrain.harness.core.protocols.copies import AdvertisedAddress
 
 MAX_FILE_BYTES, MAX_FILES_PER_FOLDER, MAX_PORT = 1 << 18, 50, 65535

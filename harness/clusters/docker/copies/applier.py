@@ -41,7 +41,7 @@ from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.fault_backend import Evidence, UndoEvidence
 from splitbrain.harness.core.protocols.recreation import STEP_LIMIT_S
 from splitbrain.harness.core.protocols.server_programs import StepLogin
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.readiness import has_default_timeout
 from splitbrain.harness.core.target_loading import load_target_class
 

@@ -7,9 +7,8 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from splitbrain.harness.clusters.docker.copies.binds import BIND_KEY_PREFIX
-from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.disks_folders import get_target, list_tmpfs_points
-from splitbrain.harness.clusters.docker.copies.leaving_out import list_needed_services
+from splitbrain.harness.clusters.docker.model import Model, list_needed_services
 from splitbrain.harness.core.events.projects import Backing
 
 SHARED_MEMORY = "/dev/shm"  # every container has a tmpfs there

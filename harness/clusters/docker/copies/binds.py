@@ -14,9 +14,10 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model, Obstacle, escape_dollars, unescape_dollars
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Obstacle
 from splitbrain.harness.clusters.docker.copies.data_services import identify_image
 from splitbrain.harness.clusters.docker.copies.host_files import FILE, MAX_BYTES, MAX_COPIED_FILES, MISSING, PathFacts
+from splitbrain.harness.clusters.docker.model import Model, escape_dollars, unescape_dollars
 from splitbrain.harness.core.protocols.copies import CopySource
 
 Survey = Callable[[Mapping[str, bool]], dict[str, PathFacts]]  # as `host_files.survey_paths`, but on the Engine's host

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from splitbrain.harness.clusters.docker.engine import run_labels
+from splitbrain.harness.clusters.docker.model import Model
 from splitbrain.harness.core.protocols.copies import AdvertisedAddress, PublishedPort, SettingsFolder
-
-Model = dict[str, Any]  # a resolved Compose file in the long syntax; in a value, a literal $ is still written as $$
 
 
 class Obstacle(NamedTuple):
@@ -59,13 +58,3 @@ class Blueprint:
     def make_labels(self, role: str) -> dict[str, str]:
         """Return the labels by which an object is removed with the copy."""
         return run_labels(self.id, 0, role)
-
-
-def escape_dollars(text: str) -> str:
-    """Return the text as a model must have it."""
-    return text.replace("$", "$$")
-
-
-def unescape_dollars(text: str) -> str:
-    """Return the text that a string of a model stands for."""
-    return text.replace("$$", "$")

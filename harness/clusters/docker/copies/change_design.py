@@ -12,11 +12,13 @@ from __future__ import annotations
 import json
 from collections.abc import Collection
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.copies.dependents import list_recreated
-from splitbrain.harness.clusters.docker.copies.networks import BRIDGE_NAME, make_bridge_prefix
+from splitbrain.harness.clusters.docker.copies.firewall import make_bridge_prefix
+from splitbrain.harness.clusters.docker.copies.networks import BRIDGE_NAME
 from splitbrain.harness.clusters.docker.copies.program import Compose
 from splitbrain.harness.clusters.docker.engine import LABEL
+from splitbrain.harness.clusters.docker.model import Model
 
 CHANGED_LABEL = f"{LABEL}.changed"
 # Compose replaces no container for these.

@@ -12,7 +12,7 @@ import msgspec
 import yaml
 from msgspec.structs import replace
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Model, unescape_dollars
+from splitbrain.harness.clusters.docker.model import Model, unescape_dollars
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.fix_steps import STEPS_KEY, Step
 from splitbrain.harness.core.util.text_encoding import decode_text

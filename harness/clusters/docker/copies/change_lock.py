@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Model
+from splitbrain.harness.clusters.docker.model import Model
 from splitbrain.harness.core.fix_steps import LOCK_KEY
 
 Locks = dict[str, list[Model]]  # service -> its mounts of locks

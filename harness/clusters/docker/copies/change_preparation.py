@@ -11,7 +11,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from splitbrain.harness.clusters.docker.copies.binds import Bind, list_binds
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.copies.change_design import align_volume_keys, list_changed_services, merge_change
 from splitbrain.harness.clusters.docker.copies.change_file import NOT_STARTED, check_change, read_steps
 from splitbrain.harness.clusters.docker.copies.change_lock import Locks, add_locks, list_locks
@@ -20,6 +20,7 @@ from splitbrain.harness.clusters.docker.copies.program import Compose
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
 from splitbrain.harness.clusters.docker.copies.ulimits import lower_open_file_limits
 from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.model import Model
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.fix_steps import Step
 from splitbrain.harness.core.protocols.copies import Copy, CopySource, PendingChange

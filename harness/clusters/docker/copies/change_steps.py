@@ -18,11 +18,11 @@ from docker.errors import APIError
 
 from splitbrain.harness.clusters.commands import TIMEOUT_EXIT_CODE
 from splitbrain.harness.clusters.docker.anonymous_volumes import claim_volumes
-from splitbrain.harness.clusters.docker.attach import NUMBER, ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.starting import start_services
 from splitbrain.harness.clusters.docker.engine import Engine, format_api_error
 from splitbrain.harness.clusters.docker.exec_command import exec_in_container
+from splitbrain.harness.clusters.docker.labels import NUMBER, ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.core.fix_steps import KEEP_CREATED, LOCK_KEY, START_ARGUMENTS, SUBCOMMANDS, Step
 from splitbrain.harness.core.protocols.copies import Copy, PendingChange
 from splitbrain.harness.core.protocols.recreation import STEP_LIMIT_S

@@ -11,7 +11,7 @@ import re
 from collections.abc import Collection
 
 from splitbrain.harness.clusters.attached.restart_risks import DATA_PATH
-from splitbrain.harness.clusters.docker.copies.blueprint import Model
+from splitbrain.harness.clusters.docker.model import Model
 from splitbrain.harness.clusters.known_stores import DATABASE_PROGRAMS, KNOWN_STORES
 from splitbrain.harness.clusters.known_tools import is_operators_tool
 

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Model
-from splitbrain.harness.clusters.docker.copies.leaving_out import list_needed_services
 from splitbrain.harness.clusters.docker.copies.program import Compose
+from splitbrain.harness.clusters.docker.model import Model, list_needed_services
 
 FIRST_IN_GO = (2,)
 FIRST_TO_KEEP_DEPENDENTS = (2, 29, 4)  # https://github.com/docker/compose/commit/1076f1d9a

@@ -22,10 +22,11 @@ from typing import Any, NamedTuple
 from docker.types import Mount
 
 from splitbrain.harness.clusters.docker.copies.backings import add_borrowed, list_backings
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.copies.disks_folders import add_data_volumes, get_target
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.folders import NON_DATA_PATH
+from splitbrain.harness.clusters.docker.model import Model
 from splitbrain.harness.clusters.docker.volumes import create_device_volume, create_disks
 from splitbrain.harness.core.events.projects import Backing
 from splitbrain.harness.core.protocols.copies import NO_VOLUME, DiskRequest

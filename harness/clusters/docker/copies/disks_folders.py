@@ -18,9 +18,10 @@ from typing import Any
 from docker.utils import decode_json_header
 
 from splitbrain.harness.clusters.attached.data_folders import is_within
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, escape_dollars, unescape_dollars
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.helper import remove_container
+from splitbrain.harness.clusters.docker.model import escape_dollars, unescape_dollars
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.server_programs import PLAIN_PATH, PlannedStart, list_server_programs, name_bitnami_product
 

@@ -17,8 +17,6 @@ from typing import Any
 
 from splitbrain.harness.clusters.attached.restart_risks import DATA_PATH
 from splitbrain.harness.clusters.docker.anonymous_volumes import claim_volumes
-from splitbrain.harness.clusters.docker.attach import ONEOFF, PROJECT, SERVICE
-from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.image_files import has_image_files
 from splitbrain.harness.clusters.docker.copies.networks import count_replicas
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
@@ -26,12 +24,14 @@ from splitbrain.harness.clusters.docker.copies.starting import POLL_INTERVAL_S, 
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.helper import remove_container
+from splitbrain.harness.clusters.docker.labels import ONEOFF, PROJECT, SERVICE
+from splitbrain.harness.clusters.docker.model import Model
 from splitbrain.harness.clusters.docker.roster import list_data_mounts
 from splitbrain.harness.core.errors import SetupError, Unsupported
 from splitbrain.harness.core.events.projects import Backing, ProjectStorage, ServiceStorage
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.copies import Copy
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 Inspection = Mapping[str, Any]
 DISCARDED_VOLUMES = (Backing.ANONYMOUS_VOLUME, Backing.IMAGE_VOLUME, Backing.LAYER)

@@ -9,12 +9,12 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from splitbrain.harness.clusters.docker.attach import NUMBER, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.container_files import open_files
 from splitbrain.harness.clusters.docker.container_settings import Inspection, describe_container, register_container_secrets
 from splitbrain.harness.clusters.docker.copies.disks import is_placeholder
 from splitbrain.harness.clusters.docker.copies.line_endings import describe_crlf_scripts
 from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.labels import NUMBER, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.logs import probe
 from splitbrain.harness.clusters.docker.logs.files import MAX_FETCHED_BYTES, list_named_logs
 from splitbrain.harness.clusters.docker.logs.output import LoggedStream

@@ -13,11 +13,12 @@ from docker.types import Mount
 
 from splitbrain.harness.clusters.docker.copies import host_files
 from splitbrain.harness.clusters.docker.copies.binds import STAGE, is_within, list_binds
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, escape_dollars
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.copies.host_files import MISSING, PathFacts
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import run_once
 from splitbrain.harness.clusters.docker.host_paths import find_host_path
+from splitbrain.harness.clusters.docker.model import escape_dollars
 from splitbrain.harness.core.errors import SetupError
 
 COPY_CAPABILITIES = ("CHOWN", "FOWNER", "FSETID", "MKNOD")

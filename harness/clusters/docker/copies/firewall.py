@@ -13,11 +13,10 @@ import shlex
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Model
-from splitbrain.harness.clusters.docker.copies.networks import make_bridge_prefix
 from splitbrain.harness.clusters.docker.engine import LABEL, ROLE, RUN, Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import HelperResult, run_once
 from splitbrain.harness.clusters.docker.images import HOME
+from splitbrain.harness.clusters.docker.model import Model
 from splitbrain.harness.clusters.docker.volumes import find_helper_image
 from splitbrain.harness.core.errors import SetupError
 
@@ -102,3 +101,8 @@ def _run_shell(engine: Engine, copy_id: str, commands: str) -> HelperResult:
 def _quote_error(result: HelperResult) -> str:
     last_line = result.err.strip().rpartition("\n")[2]
     return last_line.rpartition("NftError: ")[2] or f"exit code {result.code}"
+
+
+def make_bridge_prefix(copy_id: str) -> str:
+    """Return how the names of a copy's bridges begin. The firewall knows them by it, before they exist."""
+    return f"sbc{copy_id}-"

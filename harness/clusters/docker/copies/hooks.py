@@ -14,11 +14,11 @@ from pathlib import Path
 
 from docker.errors import APIError, NotFound
 
-from splitbrain.harness.clusters.docker.attach import ONEOFF, PROJECT, SERVICE
-from splitbrain.harness.clusters.docker.copies.blueprint import Model, unescape_dollars
 from splitbrain.harness.clusters.docker.copies.successors import Json
 from splitbrain.harness.clusters.docker.engine import Engine, format_api_error, run_labels
 from splitbrain.harness.clusters.docker.helper import remove_container
+from splitbrain.harness.clusters.docker.labels import ONEOFF, PROJECT, SERVICE
+from splitbrain.harness.clusters.docker.model import Model, unescape_dollars
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.util.deadlines import Deadline
 

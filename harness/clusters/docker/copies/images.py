@@ -20,9 +20,9 @@ from typing import Any
 from docker.errors import APIError, NotFound
 from docker.utils import version_gte
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Model, unescape_dollars
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
+from splitbrain.harness.clusters.docker.model import Model, unescape_dollars
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Completed, Say
 

@@ -7,11 +7,11 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 
 from splitbrain.harness.clusters.docker.copies.binds import Bind, BindMounts, Survey
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model, Obstacle
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Obstacle
 from splitbrain.harness.clusters.docker.copies.change_lock import remove_locks
 from splitbrain.harness.clusters.docker.copies.host_files import survey_paths
 from splitbrain.harness.clusters.docker.copies.images import list_original_tags
-from splitbrain.harness.clusters.docker.copies.leaving_out import ALL_SERVICES, SHARED_NAMESPACES, Omissions, list_needed_services
+from splitbrain.harness.clusters.docker.copies.leaving_out import ALL_SERVICES, Omissions
 from splitbrain.harness.clusters.docker.copies.long_syntax import SECTIONS
 from splitbrain.harness.clusters.docker.copies.networks import (
     Namesake,
@@ -25,6 +25,7 @@ from splitbrain.harness.clusters.docker.copies.outside_hosts import describe_out
 from splitbrain.harness.clusters.docker.copies.resolve import NOTES, SEPARATOR
 from splitbrain.harness.clusters.docker.copies.service_keys import DROPPED, UNKNOWN, find_refused_settings
 from splitbrain.harness.clusters.docker.inspector import ADDED_GRACE_LABEL, DEFAULT_GRACE_S
+from splitbrain.harness.clusters.docker.model import SHARED_NAMESPACES, Model, list_needed_services
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.copies import CopySource
 

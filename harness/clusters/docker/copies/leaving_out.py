@@ -3,27 +3,17 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from fnmatch import fnmatchcase
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model, Obstacle
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Obstacle
 from splitbrain.harness.clusters.docker.copies.data_services import list_data_services, may_be_store, owns_server_folder
+from splitbrain.harness.clusters.docker.model import Model, list_needed_services
 from splitbrain.harness.core.errors import UsageError
 
-SHARED_NAMESPACES = ("network_mode", "pid", "ipc")
 ALL_SERVICES = ("*",)
 ENGINE_SOCKETS = ("docker.sock", "podman.sock")
 CHANGE_HINT = "change that in the file or in an override file"
-
-
-def list_needed_services(service: Model) -> Iterator[tuple[str, str]]:
-    """Yield each key by which a service uses another's namespaces or volumes, with that other service."""
-    for key in SHARED_NAMESPACES:
-        if service.get(key, "").startswith("service:"):
-            yield key, service[key].removeprefix("service:")
-    for entry in service.get("volumes_from", ()):
-        if not entry.startswith("container:"):
-            yield "volumes_from", entry.partition(":")[0]
 
 
 class Omissions:

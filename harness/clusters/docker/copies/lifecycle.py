@@ -18,10 +18,9 @@ from typing import NamedTuple
 import msgspec
 from docker.errors import APIError
 
-from splitbrain.harness.clusters.docker.attach import PROJECT
 from splitbrain.harness.clusters.docker.copies.advertised import list_advertised
 from splitbrain.harness.clusters.docker.copies.binds import Bind, list_binds
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.copies.change_preparation import DesignedChange, design_change, prepare_change
 from splitbrain.harness.clusters.docker.copies.command_gate import gate_commands
 from splitbrain.harness.clusters.docker.copies.disks import provide_disks, shorten_anonymous_volumes
@@ -45,10 +44,12 @@ from splitbrain.harness.clusters.docker.copies.starting import start_services
 from splitbrain.harness.clusters.docker.copies.ulimits import lower_open_file_limits
 from splitbrain.harness.clusters.docker.copies.user_commands import Original, refuse_commands_on_original
 from splitbrain.harness.clusters.docker.copies.waiting import READY_TIMEOUT_S, ReadinessWait
-from splitbrain.harness.clusters.docker.created import remove_run
 from splitbrain.harness.clusters.docker.engine import RUN, Engine
 from splitbrain.harness.clusters.docker.helper import remove_container
 from splitbrain.harness.clusters.docker.images import ensure_images
+from splitbrain.harness.clusters.docker.labels import PROJECT
+from splitbrain.harness.clusters.docker.model import Model
+from splitbrain.harness.clusters.docker.removal import remove_run
 from splitbrain.harness.clusters.docker.watch import DOCKER_ERRORS
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.protocols.cluster import Completed, Say

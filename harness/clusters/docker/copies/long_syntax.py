@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Model, escape_dollars, unescape_dollars
+from splitbrain.harness.clusters.docker.model import Model, escape_dollars, unescape_dollars
 
 SECTIONS = ("networks", "volumes", "secrets", "configs")
 

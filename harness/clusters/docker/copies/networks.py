@@ -7,9 +7,11 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
+from splitbrain.harness.clusters.docker.copies.firewall import make_bridge_prefix
 from splitbrain.harness.clusters.docker.engine import RUN, Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import run_once
+from splitbrain.harness.clusters.docker.model import Model
 from splitbrain.harness.core.errors import SetupError
 
 BRIDGE_NAME = "com.docker.network.bridge.name"
@@ -32,11 +34,6 @@ class Namesake(NamedTuple):
     number: str
     name: str
     networks: Mapping[str, str]
-
-
-def make_bridge_prefix(copy_id: str) -> str:
-    """Return how the names of a copy's bridges begin. The firewall knows them by it, before they exist."""
-    return f"sbc{copy_id}-"
 
 
 def isolate_networks(blueprint: Blueprint, separator: str, namesakes: Sequence[Namesake]) -> None:

@@ -8,17 +8,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from splitbrain.harness.clusters.docker.attach import NUMBER, ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.copies.binds import list_binds
-from splitbrain.harness.clusters.docker.copies.blueprint import Model
-from splitbrain.harness.clusters.docker.copies.events import CONFIG_FILES, WORKING_DIR
 from splitbrain.harness.clusters.docker.copies.networks import Namesake, count_replicas
 from splitbrain.harness.clusters.docker.engine import RUN, Engine
 from splitbrain.harness.clusters.docker.host_paths import find_host_path
+from splitbrain.harness.clusters.docker.labels import CONFIG_FILES, ENV_FILES, NUMBER, ONEOFF, PROJECT, SERVICE, WORKING_DIR
+from splitbrain.harness.clusters.docker.model import Model
 from splitbrain.harness.core.protocols.copies import CopySource, PublishedPort
 from splitbrain.harness.core.protocols.server_programs import list_server_programs
 
-ENVIRONMENT_FILES, NETWORK_KEY = "com.docker.compose.project.environment_file", "com.docker.compose.network"
+NETWORK_KEY = "com.docker.compose.network"
 SHORT_ID_LENGTH = 12
 Listed = Mapping[str, Any]  # an entry of the Engine's list of containers, volumes or networks
 
@@ -142,7 +141,7 @@ def _list_declared_ports(model: Model) -> Iterator[PublishedPort]:
 
 def _describe_differences(replicas: Sequence[Listed], model: Model, source: CopySource) -> Iterator[str]:
     running = [each for each in replicas if each["State"] == "running" and _is_started_from(each, source)]
-    inputs = ((CONFIG_FILES, source.files, "--compose"), (ENVIRONMENT_FILES, source.variable_files, "--env-file"))
+    inputs = ((CONFIG_FILES, source.files, "--compose"), (ENV_FILES, source.variable_files, "--env-file"))
     for container in running:
         project = _get_label(container, PROJECT)
         for label, files, option in inputs:

@@ -16,8 +16,8 @@ from typing import NamedTuple
 
 import yaml
 
-from splitbrain.harness.clusters.docker.copies.blueprint import escape_dollars, unescape_dollars
 from splitbrain.harness.clusters.docker.copies.program import Compose
+from splitbrain.harness.clusters.docker.model import escape_dollars, unescape_dollars
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.private_values import list_tokens
 from splitbrain.harness.core.secret_search import SECRETS_FOLDER, Settings

@@ -7,8 +7,8 @@ import ipaddress
 import re
 from collections.abc import Collection, Sequence
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.networks import list_fixed_subnets
+from splitbrain.harness.clusters.docker.model import Model
 
 URL = re.compile(r"\b([a-z][a-z0-9+]*)://(?:[^\s@]*@)?([\w.-]+)(?=$|[:/?,;\s])")
 DOTTED_HOST = re.compile(r"([\w-]+(?:\.[\w-]+)+)(?::\d+)?")

@@ -10,8 +10,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Model, unescape_dollars
 from splitbrain.harness.clusters.docker.copies.origins import describe_env_files, read_origins
+from splitbrain.harness.clusters.docker.model import Model, unescape_dollars
 from splitbrain.harness.core.protocols.copies import CopySource
 from splitbrain.harness.core.secret_search import MAX_FILE_BYTES, SECRETS_FOLDER, Settings, register_settings
 

@@ -12,12 +12,13 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.clusters.docker.anonymous_volumes import ANONYMOUS_NAME, claim_volumes
-from splitbrain.harness.clusters.docker.attach import NUMBER, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.copies.program import Compose
 from splitbrain.harness.clusters.docker.copies.successors import Json, Successor
-from splitbrain.harness.clusters.docker.created import LAUNCHER, make_tar
+from splitbrain.harness.clusters.docker.created import make_tar
 from splitbrain.harness.clusters.docker.engine import RUN, Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import remove_container, run_once
+from splitbrain.harness.clusters.docker.images import LAUNCHER
+from splitbrain.harness.clusters.docker.labels import NUMBER, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.roster import list_data_mounts
 from splitbrain.harness.core.errors import SetupError, Unsupported
 from splitbrain.harness.core.events.projects import Backing

@@ -13,7 +13,6 @@ from splitbrain.harness.clusters.docker.copies.waiting import ReadinessWait
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.roster import ChangingCluster
-from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.events.cluster import LeftBroken
 from splitbrain.harness.core.events.projects import ProjectDown, RecreationDoubt
@@ -21,6 +20,7 @@ from splitbrain.harness.core.events.run import Warned
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, UndoEvidence
 from splitbrain.harness.core.protocols.recreation import RECREATION_EFFECT, STEP_LIMIT_S
+from splitbrain.harness.core.util.formatting import format_name_list
 
 RECREATION = Mechanism(RECREATION_EFFECT, "Compose stops and starts all containers, which are replaced in between")
 MIN_UP_LIMIT_S = 120.0

@@ -11,12 +11,12 @@ from pathlib import Path
 import yaml
 from msgspec.structs import replace
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.discovery import read_variables
 from splitbrain.harness.clusters.docker.copies.long_syntax import normalize_model
 from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.scratch import choose_scratch_folder
+from splitbrain.harness.clusters.docker.model import Model
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.copies import CopySource

@@ -18,13 +18,14 @@ from collections.abc import Collection, Mapping, Sequence
 
 from docker.types import IPAMConfig, IPAMPool
 
-from splitbrain.harness.clusters.docker.attach import PROJECT
 from splitbrain.harness.clusters.docker.copies import resolver_program
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.copies.networks import BRIDGE_NAME, CREATED_NETWORKS, NO_RESOLVER, count_replicas
 from splitbrain.harness.clusters.docker.copies.original import NETWORK_KEY
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.images import helper_tag
+from splitbrain.harness.clusters.docker.labels import PROJECT
+from splitbrain.harness.clusters.docker.model import Model
 
 RESOLVER_ROLE = "resolver"
 # Docker gives out addresses from the start of a subnet, and people choose the last one or a round number for a floating address.

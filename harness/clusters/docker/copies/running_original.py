@@ -9,9 +9,9 @@ from typing import Any, NamedTuple
 
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker.attach import PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.copies.settings_files import list_project_containers
 from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.labels import PROJECT, SERVICE
 from splitbrain.harness.core.protocols.copies import Copy
 
 Inspection = Mapping[str, Any]

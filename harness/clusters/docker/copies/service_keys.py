@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from splitbrain.harness.clusters.docker.copies.blueprint import Model
+from splitbrain.harness.clusters.docker.model import Model
 
 # These affect only the service's own containers.
 KEPT = frozenset({

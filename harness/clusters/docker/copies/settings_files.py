@@ -13,14 +13,15 @@ from docker.errors import APIError
 from docker.types import Mount
 
 from splitbrain.harness.clusters.docker.anonymous_volumes import ANONYMOUS_NAME
-from splitbrain.harness.clusters.docker.attach import ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.copies import settings_search
 from splitbrain.harness.clusters.docker.copies.binds import list_binds
-from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint, Model
+from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.copies.disks_folders import get_target
 from splitbrain.harness.clusters.docker.copies.settings_search import Found
 from splitbrain.harness.clusters.docker.engine import Engine, format_api_error, run_labels
 from splitbrain.harness.clusters.docker.helper import run_once
+from splitbrain.harness.clusters.docker.labels import ONEOFF, PROJECT, SERVICE
+from splitbrain.harness.clusters.docker.model import Model
 from splitbrain.harness.core.protocols.copies import SettingsFolder
 from splitbrain.harness.core.protocols.original_settings import StoredSettings
 from splitbrain.harness.core.secret_search import Settings, register_settings

@@ -13,14 +13,14 @@ from pathlib import Path
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker.address_restore import AddressRestorer, read_addresses
-from splitbrain.harness.clusters.docker.attach import SERVICE
-from splitbrain.harness.clusters.docker.copies.blueprint import Model
 from splitbrain.harness.clusters.docker.copies.hooks import ServiceHooks
 from splitbrain.harness.clusters.docker.copies.program import Compose
 from splitbrain.harness.clusters.docker.copies.settings_files import list_project_containers
 from splitbrain.harness.clusters.docker.copies.waiting import ReadinessWait
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.images import helper_tag
+from splitbrain.harness.clusters.docker.labels import SERVICE
+from splitbrain.harness.clusters.docker.model import Model
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.copies import Copy

@@ -8,10 +8,10 @@ import time
 from collections import Counter
 from collections.abc import Sequence
 
-from splitbrain.harness.clusters.docker.attach import SERVICE
 from splitbrain.harness.clusters.docker.container_settings import Inspection
 from splitbrain.harness.clusters.docker.copies.evidence import ERROR, quote_logs
 from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.labels import SERVICE
 from splitbrain.harness.clusters.docker.watch import DOCKER_ERRORS
 
 STALL_S = 40.0  # a script may retry until another service has done its own set-up

@@ -13,12 +13,11 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.clusters.docker.attach import ONEOFF, PROJECT, SERVICE
-from splitbrain.harness.clusters.docker.copies.blueprint import Model
-from splitbrain.harness.clusters.docker.copies.leaving_out import list_needed_services
 from splitbrain.harness.clusters.docker.copies.networks import count_replicas
 from splitbrain.harness.clusters.docker.copies.program import Compose
 from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.labels import ONEOFF, PROJECT, SERVICE
+from splitbrain.harness.clusters.docker.model import Model, list_dependencies
 from splitbrain.harness.core.protocols.cluster import Completed, Say
 from splitbrain.harness.core.protocols.copies import Copy
 
@@ -67,13 +66,6 @@ def list_startable(services: Model, states: States) -> list[str]:
         return other not in unstarted and all(_meets_condition(state, dependency) for state in states.get(other, ()))
 
     return [name for name in unstarted if all(is_met(*each) for each in list_dependencies(services[name]).items())]
-
-
-def list_dependencies(service: Model) -> Model:
-    """Return `depends_on` with the dependencies that other keys imply, which Compose 1 does not spell out."""
-    implied = [other for _, other in list_needed_services(service)]
-    implied += [link.partition(":")[0] for link in service.get("links", ())]
-    return {**{other: {} for other in implied}, **service.get("depends_on", {})}
 
 
 def _meets_condition(state: Mapping[str, Any], dependency: Model) -> bool:

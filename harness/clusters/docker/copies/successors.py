@@ -8,8 +8,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from splitbrain.harness.clusters.docker.attach import NUMBER, SERVICE
-from splitbrain.harness.clusters.docker.created import LAUNCHER
+from splitbrain.harness.clusters.docker.images import LAUNCHER
+from splitbrain.harness.clusters.docker.labels import NUMBER, SERVICE
 from splitbrain.harness.core.protocols.containers import Launch
 
 Json = Mapping[str, Any]

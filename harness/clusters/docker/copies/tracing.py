@@ -24,7 +24,7 @@ from splitbrain.harness.core.events.run import Untested, Warned
 from splitbrain.harness.core.protocols.cluster import NodeLocation
 from splitbrain.harness.core.protocols.node_changes import Replacement
 from splitbrain.harness.core.protocols.points import OPTIONAL_POINT_EFFECT
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.util.deadlines import Deadline, finish_all, scale_limit
 
 STOP_LIMIT_S, POLL_INTERVAL_S = 10.0, 0.02

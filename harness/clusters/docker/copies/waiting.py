@@ -20,12 +20,12 @@ from typing import Any, NamedTuple, NoReturn
 
 from docker.errors import NotFound
 
-from splitbrain.harness.clusters.docker.attach import ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.copies.disks import is_placeholder
 from splitbrain.harness.clusters.docker.copies.evidence import quote_logs
 from splitbrain.harness.clusters.docker.copies.stalls import STALLED, StallWatch
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import list_processes, read_listening_ports
+from splitbrain.harness.clusters.docker.labels import ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.masking import mask_output
 from splitbrain.harness.core.protocols.cluster import Say

@@ -13,7 +13,6 @@ from docker.errors import NotFound
 
 from splitbrain.harness.clusters.attached.restart_risks import Inspected
 from splitbrain.harness.clusters.docker.address_restore import AddressRestorer, read_addresses
-from splitbrain.harness.clusters.docker.attach import ONEOFF, PROJECT
 from splitbrain.harness.clusters.docker.copies.disks import is_placeholder
 from splitbrain.harness.clusters.docker.copies.evidence import quote_logs
 from splitbrain.harness.clusters.docker.copies.hooks import POST_START
@@ -23,6 +22,7 @@ from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.facts import read_listening_ports
 from splitbrain.harness.clusters.docker.health_checks import get_health_command, run_health_check
 from splitbrain.harness.clusters.docker.images import helper_tag
+from splitbrain.harness.clusters.docker.labels import ONEOFF, PROJECT
 from splitbrain.harness.clusters.docker.restart_trial.original import RunningProject, get_service, map_places
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.copies import Copy

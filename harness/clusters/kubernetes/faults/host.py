@@ -33,7 +33,7 @@ from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.events.run import Untested, Warned
 from splitbrain.harness.core.protocols.cluster import ClusterSpec, HostDefaults, LinkController, NodeLocation, Status
 from splitbrain.harness.core.protocols.fault_backend import Mechanism, NodeEvidence
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.util.deadlines import finish_all
 
 SERVICE_NETWORK = "service of "  # and the node's name: no two nodes share such a network, so its addresses are not probed

@@ -14,7 +14,8 @@ from splitbrain.harness.core.node_roles import list_serving_nodes, make_target_s
 from splitbrain.harness.core.protocols.cluster import ClusterDefaults
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.optional import with_defaults
-from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.protocols.site import Access, Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.readiness import await_node
 from tests.harness.fake_compose import THREE_REDIS, FakeEngine, make_container
 

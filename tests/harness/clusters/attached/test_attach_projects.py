@@ -6,7 +6,7 @@ from splitbrain.harness.clusters.docker.attach import find_nodes, select_contain
 from splitbrain.harness.core.aliases import list_node_aliases, resolve_name, resolve_names
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from tests.harness.fake_compose import THREE_REDIS, FakeEngine, make_container
 
 

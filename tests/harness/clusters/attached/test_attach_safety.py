@@ -15,7 +15,7 @@ from splitbrain.harness.clusters.docker.nodes import REMOVED, NodeContainers
 from splitbrain.harness.core.errors import SetupError, Unsupported, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach, NodeLocation
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 EVIL = "a'; touch /tmp/splitbrain-evil; $(touch /tmp/splitbrain-evil) `x` \"\n"
 EFFECTS = ("links", "shape:delay", "reset", "flap", "dns", "pause")

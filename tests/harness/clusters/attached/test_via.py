@@ -21,7 +21,8 @@ from splitbrain.harness.core.protocols.cluster import ExcludedContainer
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.entry_point import VIA, EntryPoint, may_share_sessions
 from splitbrain.harness.core.protocols.fault import Running, View
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.clients.client_routes import EntryRoutes
 from splitbrain.harness.run.preflight.entry_check import EntryCheck

@@ -6,7 +6,7 @@ import msgspec
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker import launches
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 CREATED = "2027-01-02T00:00:00Z"
 

@@ -22,7 +22,8 @@ from splitbrain.harness.clusters.reachability import try_connect
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.fault_backend import ClockChange
-from splitbrain.harness.core.protocols.target import Node, Recipe, Service
+from splitbrain.harness.core.protocols.recipe import Recipe, Service
+from splitbrain.harness.core.protocols.site import Node
 from testkit.harness.docker_clusters import TOP, docker_unavailable_reason, images, leftovers_of, make_cluster, until  # noqa: F401  (pytest finds it by name)
 from testkit.harness.docker_target import PORT, PROGRAM, Echo, query_node
 from testkit.nemeses.tour import Tour

@@ -17,7 +17,7 @@ from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.images import ensure_images, helper_tag
 from splitbrain.harness.clusters.docker.inspector import Inspector
 from splitbrain.harness.clusters.docker.locality import is_routed_to_bridge
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from testkit.harness.docker_clusters import docker_unavailable_reason, until
 from testkit.remote_engine import imitate_remote_engine, remote_engine_unavailable_reason
 

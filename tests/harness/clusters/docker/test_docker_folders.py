@@ -15,7 +15,7 @@ from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.cluster import NodeLocation
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.nemeses.bit_flip import BitFlip
 
 EARLY, LATER = "2024-05-01T10:00:00.5Z", "2024-05-01T11:00:00Z"

@@ -10,7 +10,7 @@ from splitbrain.harness.clusters.docker import followed_nodes
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.core.events.exits import UnexpectedExit
 from splitbrain.harness.core.protocols.containers import Instance
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 NODE = Node("n1", 0, label="broker", instance=Instance("Kafka", early_exits={"no quorum": "it was alone"}))
 LIFETIME = 1000.0, 2000.0

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.clusters.docker import restart_policies
-from splitbrain.harness.clusters.docker.attach import SERVICE
+from splitbrain.harness.clusters.docker.labels import SERVICE
 from splitbrain.harness.core.protocols.containers import Container
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.orchestrators import explain_ban
 from splitbrain.harness.clusters.docker.stop_claims import StopClaims
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 
 NODES = [Node("n1", 0, label="db"), Node("n2", 1, label="app")]
 SWARM, KUBELET = "com.docker.swarm.task.id", "io.kubernetes.docker.type"

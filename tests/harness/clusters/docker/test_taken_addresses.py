@@ -10,7 +10,7 @@ from splitbrain.harness.clusters.docker.followed_nodes import FollowedNodes
 from splitbrain.harness.clusters.docker.site import DockerSite
 from splitbrain.harness.clusters.docker.watch import EventWatcher
 from splitbrain.harness.core.protocols.cluster import Attach
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.nemeses.agent.links.cuts import Cut, Cuts
 from splitbrain.nemeses.agent.links.selection import Link
 from splitbrain.targets.program import client as program_client

@@ -14,7 +14,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from splitbrain.harness.clusters.ssh.cluster import SshCluster
 from splitbrain.harness.core.protocols.cluster import ClusterSpec, Ssh
 from splitbrain.harness.core.protocols.fault_backend import ClockChange
-from splitbrain.harness.core.protocols.target import Node, Service
+from splitbrain.harness.core.protocols.recipe import Service
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.store.events import read_events
 from testkit.harness.docker_target import Echo, query_node
 from testkit.harness.ssh_hosts import Hosts

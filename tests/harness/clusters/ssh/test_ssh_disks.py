@@ -10,7 +10,7 @@ import pytest
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.clusters.ssh.cluster import SshCluster
 from splitbrain.harness.core.protocols.cluster import ClusterSpec, Ssh
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from testkit.harness.docker_target import Echo
 from testkit.harness.ssh_hosts import Hosts, run_until_output
 from testkit.nemeses.disk_lab import skip_reason as why_no_disk

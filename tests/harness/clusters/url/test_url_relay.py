@@ -11,7 +11,8 @@ from splitbrain.harness.clusters.url.backend import UrlBackend
 from splitbrain.harness.clusters.url.site import UrlSite
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.cluster import Caps
-from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.protocols.site import Access
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.urls import Server
 
 REQUESTS, ANSWERS = (ALL_CLIENTS, "n1"), ("n1", ALL_CLIENTS)

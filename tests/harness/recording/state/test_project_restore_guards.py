@@ -7,8 +7,8 @@ from unittest.mock import MagicMock, call
 
 import pytest
 
-from splitbrain.harness.clusters.docker.attach import NUMBER, PROJECT
 from splitbrain.harness.clusters.docker.host_paths import find_host_path
+from splitbrain.harness.clusters.docker.labels import NUMBER, PROJECT
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.recording.state import files, files_agent, files_helper, files_servers, journal, sqlite
 from splitbrain.harness.recording.state.files_helper import Helper

@@ -11,9 +11,9 @@ from unittest.mock import MagicMock, call
 
 import pytest
 
-from splitbrain.harness.clusters.docker.attach import PROJECT
 from splitbrain.harness.clusters.docker.engine import run_labels
 from splitbrain.harness.clusters.docker.helper import UNCONFINED
+from splitbrain.harness.clusters.docker.labels import PROJECT
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.copies import Copy
 from splitbrain.harness.recording.state import files_helper, files_roots, healing, journal, ownership, sqlite_agent, versions

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters.docker.attach import NUMBER, PROJECT
+from splitbrain.harness.clusters.docker.labels import NUMBER, PROJECT
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.recording.state import files_roots, ownership

@@ -12,7 +12,7 @@ import pytest
 
 from splitbrain.harness.clusters.recipes import local_programs
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.protocols.target import Recipe
+from splitbrain.harness.core.protocols.recipe import Recipe
 from splitbrain.harness.recording.state import mongodb as restoring
 from splitbrain.harness.recording.state.restorable import RestoreError, Site
 from splitbrain.harness.scenarios.queries import Server

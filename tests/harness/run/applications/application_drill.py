@@ -13,7 +13,8 @@ from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.core.protocols.entry_point import EntryPoint
 from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.core.protocols.optional import with_defaults
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.report.kinds import make_report
 from splitbrain.harness.run.applications.application import Application
 from splitbrain.harness.run.planning.setup import Setup

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.core.op import INVOKE, Op
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.protocols.site import Access, Node
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.run.clients.client_restarts import ClientRestarts

@@ -9,7 +9,8 @@ from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.op import INVOKE
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Register
 from splitbrain.harness.core.protocols.cluster import Status
-from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.site import Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.protocols.workload import Workload, WorkloadContext
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.store.plan import Plan

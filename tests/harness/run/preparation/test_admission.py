@@ -24,7 +24,8 @@ from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.cluster import Caps
 from splitbrain.harness.core.protocols.consequences import Consequence
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
-from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.protocols.site import Access, Node
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.urls import Server
 from splitbrain.harness.experiments import single_run

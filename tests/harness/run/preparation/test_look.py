@@ -22,7 +22,7 @@ from splitbrain.harness.clusters.detection import (
 from splitbrain.harness.clusters.docker.facts import read_small_file
 from splitbrain.harness.core.errors import Definite, SetupError, UsageError
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.preparation.facts import Facts

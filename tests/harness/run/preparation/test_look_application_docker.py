@@ -8,9 +8,9 @@ import sys
 import docker
 import pytest
 
-from splitbrain.harness.clusters.docker.attach import NUMBER, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import helper_tag
+from splitbrain.harness.clusters.docker.labels import NUMBER, PROJECT, SERVICE
 from splitbrain.harness.scenarios.file import load_suite
 from testkit.harness.docker_clusters import TOP, docker_unavailable_reason
 from testkit.harness.docker_target import Echo

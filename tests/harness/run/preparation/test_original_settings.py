@@ -7,11 +7,11 @@ import pytest
 
 from splitbrain.harness.check.rules.catalog import RULES
 from splitbrain.harness.check.rules.missing_settings import doubt_missing_settings
-from splitbrain.harness.clusters.docker.attach import ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.clusters.docker.copies import settings_files
 from splitbrain.harness.clusters.docker.copies.blueprint import Blueprint
 from splitbrain.harness.clusters.docker.copies.events import emit_origin
 from splitbrain.harness.clusters.docker.copies.settings_search import MAX_FILE_BYTES, search_mount
+from splitbrain.harness.clusters.docker.labels import ONEOFF, PROJECT, SERVICE
 from splitbrain.harness.core.events.collection import Events
 from splitbrain.harness.core.events.projects import MissingSettings
 from splitbrain.harness.core.fix_steps import STEPS_KEY

@@ -9,7 +9,7 @@ from splitbrain.harness.clusters.clients.original_addresses import OriginalAddre
 from splitbrain.harness.clusters.docker.copies.advertised import list_advertised
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.copies import AdvertisedAddress, Copy, PublishedPort
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from splitbrain.harness.run.preparation.own_clients import has_own_clients, keep_from_original
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.resolve import make_target

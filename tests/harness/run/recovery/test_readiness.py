@@ -10,7 +10,7 @@ from splitbrain.harness.core import readiness
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.events.recovery import NotRecovered
 from splitbrain.harness.core.protocols.cluster import Status
-from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.protocols.site import Node
 from testkit import virtual_time
 
 

@@ -7,12 +7,12 @@ from unittest.mock import MagicMock
 import pytest
 
 from splitbrain.harness.cli.commands import heal_scope
-from splitbrain.harness.clusters.docker.attach import SERVICE
 from splitbrain.harness.clusters.docker.copies import lifecycle
 from splitbrain.harness.clusters.docker.copies.disks_nodes import CopyDisks
 from splitbrain.harness.clusters.docker.copies.images import ImageSupply
 from splitbrain.harness.clusters.docker.copies.isolation import isolate_model
 from splitbrain.harness.clusters.docker.copies.marker import mark_copy
+from splitbrain.harness.clusters.docker.labels import SERVICE
 from splitbrain.harness.clusters.docker.project_runs import ProjectRuns
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.masking import register_secrets

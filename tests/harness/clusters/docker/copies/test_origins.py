@@ -6,13 +6,12 @@ from unittest.mock import MagicMock
 import pytest
 
 from splitbrain.harness.clusters.docker import container_settings
-from splitbrain.harness.clusters.docker.attach import PROJECT
 from splitbrain.harness.clusters.docker.copies import origins
-from splitbrain.harness.clusters.docker.copies.events import CONFIG_FILES, ENV_FILES, WORKING_DIR
 from splitbrain.harness.clusters.docker.copies.passwords import register_file_secrets
 from splitbrain.harness.clusters.docker.copies.program import Compose, quote_last_words
 from splitbrain.harness.clusters.docker.copies.resolve import resolve_model
 from splitbrain.harness.clusters.docker.engine import STARTED, run_labels
+from splitbrain.harness.clusters.docker.labels import CONFIG_FILES, ENV_FILES, PROJECT, WORKING_DIR
 from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.masking import mask_output
 from splitbrain.harness.core.protocols.cluster import Completed
